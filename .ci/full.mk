@@ -24,7 +24,7 @@ COMMANDS = ./cmd/... ./admin/... ./console/...
 SINKS    = ./sink/... ./inbox
 LIBRARIES = $(shell bash -c '. tools/modules.sh && libraries')
 # These packages start no goroutines of the product, or are test tools.
-SEQUENTIAL = $(SCHEMA) ./admin ./admin/internal/problem ./audit ./catalogue ./console/browsertest ./examples/adopting \
+SEQUENTIAL = $(SCHEMA) ./admin ./internal/operate/problem ./audit ./catalogue ./console/browsertest ./examples/adopting \
 	./internal/lab/measure ./internal/tempdb/... ./internal/lab/testrig/... ./tools/...
 
 full/engine:

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/outbox/outbox/admin/internal/transaction"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgnames"

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/admin/internal/states"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // Package admin converts the strings of its internal packages without checking them, so each one

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/admin/internal/transaction"
+	"github.com/outbox/outbox/internal/operate/transaction"
 )
 
 // DB is the database handle that the functions of this package run on: a *pgxpool.Pool, a *pgx.Conn

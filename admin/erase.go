@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/admin/internal/aggregate"
-	"github.com/outbox/outbox/admin/internal/erase"
+	"github.com/outbox/outbox/internal/operate/aggregate"
+	"github.com/outbox/outbox/internal/operate/erase"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/publish/validate"
 )

@@ -8,9 +8,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/admin/internal/aggregate"
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/operate/aggregate"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 

@@ -11,10 +11,10 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/admin/internal/aggregate"
-	"github.com/outbox/outbox/admin/internal/pgvalue"
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/aggregate"
+	"github.com/outbox/outbox/internal/operate/pgvalue"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 

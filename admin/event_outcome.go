@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/outbox/outbox/admin/internal/delivery"
+	"github.com/outbox/outbox/internal/operate/delivery"
 )
 
 // Answer says whether a subscriber has received an event.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/admin/internal/states"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // Part identifies one delivery: an event and a subscriber. [Retry], [Pass] and [Discard] act on

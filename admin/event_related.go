@@ -12,10 +12,10 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin/internal/aggregate"
-	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/operate/aggregate"
+	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/publish/validate"
 )

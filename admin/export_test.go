@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/search"
-	"github.com/outbox/outbox/admin/internal/states"
+	"github.com/outbox/outbox/internal/operate/search"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // FindInPages is like [FindOldest], but lets tests choose the page size.

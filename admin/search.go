@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/pgvalue"
-	"github.com/outbox/outbox/admin/internal/search"
-	"github.com/outbox/outbox/admin/internal/states"
+	"github.com/outbox/outbox/internal/operate/pgvalue"
+	"github.com/outbox/outbox/internal/operate/search"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // Query holds the conditions that [Search] tests payloads against. An event must match every field

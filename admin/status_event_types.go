@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/states"
-	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/internal/lib/typepattern"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/problem"
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/group/presence"
+	"github.com/outbox/outbox/internal/operate/problem"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/schema"

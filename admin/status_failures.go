@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/outbox/outbox/admin/internal/problem"
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/problem"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // FailuresAtMost is the maximum number of failed deliveries that [FailuresByError] reads.

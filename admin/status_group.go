@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/group/presence"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 

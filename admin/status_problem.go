@@ -3,7 +3,7 @@ package admin
 import (
 	"errors"
 
-	"github.com/outbox/outbox/admin/internal/problem"
+	"github.com/outbox/outbox/internal/operate/problem"
 	"github.com/outbox/outbox/internal/pg/incident"
 )
 

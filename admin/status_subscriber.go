@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/pgvalue"
-	"github.com/outbox/outbox/admin/internal/problem"
-	"github.com/outbox/outbox/admin/internal/states"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/pgvalue"
+	"github.com/outbox/outbox/internal/operate/problem"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin/internal/transaction"
 	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )

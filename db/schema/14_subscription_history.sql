@@ -2,7 +2,7 @@
 --
 -- A bit does not distinguish a delivered event from a skipped one. Outbox infers the difference
 -- from the types that the subscriber had at the time, and from the operators' actions in
--- outbox_action. admin/internal/delivery has the rules. A move or merge also reads the history, to
+-- outbox_action. internal/operate/delivery has the rules. A move or merge also reads the history, to
 -- learn which events a subscriber has handled.
 --
 -- The result is `unknown`, with a reason, if the history is not enough to decide:

@@ -1,5 +1,5 @@
 -- Counts outstanding deliveries on the server, so that no waiting event is downloaded.
--- admin/internal/states runs these queries after TuneLookups.
+-- internal/operate/states runs these queries after TuneLookups.
 --
 -- db/queries/README.md explains the terms and the planner hints.
 

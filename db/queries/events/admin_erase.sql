@@ -1,6 +1,6 @@
 -- Erases all data of one aggregate (the entity that events are about), for `outbox erase`. That
 -- includes copies of its events, error texts that may quote them, and samples in the planner's
--- statistics. admin/internal/erase explains the order in which the queries run.
+-- statistics. internal/operate/erase explains the order in which the queries run.
 --
 -- A refused message is an incoming message that the inbox could not store as a normal event. It is
 -- stored under an aggregate of its own, but may contain data of the erased one.

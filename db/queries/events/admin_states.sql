@@ -1,4 +1,4 @@
--- Reads the facts from which admin/internal/states derives which subscribers have not yet received
+-- Reads the facts from which internal/operate/states derives which subscribers have not yet received
 -- an event. Run TuneLookups first.
 --
 -- db/queries/README.md explains the terms and the planner hints.

@@ -786,7 +786,7 @@ type CountRowsRow struct {
 }
 
 // Counts outstanding deliveries on the server, so that no waiting event is downloaded.
-// admin/internal/states runs these queries after TuneLookups.
+// internal/operate/states runs these queries after TuneLookups.
 //
 // db/queries/README.md explains the terms and the planner hints.
 // Like LookOldest without a filter, but returns no ids.

@@ -207,7 +207,7 @@ type SubscriptionsAccessRow struct {
 	Prunable bool
 }
 
-// Reads the evidence from which admin/internal/delivery decides whether an event was delivered.
+// Reads the evidence from which internal/operate/delivery decides whether an event was delivered.
 //
 // A subscriber's bit in events.outbox_mark does not say whether it handled an event or skipped it.
 // So a trigger adds a row to events.outbox_subscription whenever a subscriber starts, returns, or

@@ -1,0 +1,208 @@
+// Package delivery infers whether each subscriber has received an event. Successful deliveries are
+// not recorded, so the answer follows from the history of subscriptions. verdict.go has the rules.
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+)
+
+// Answer says whether a subscriber has received an event.
+type Answer string
+
+// The answers, which admin.Answer documents.
+const (
+	Delivered     Answer = "delivered"
+	NotSubscribed Answer = "not_subscribed"
+	Outstanding   Answer = "outstanding"
+	Discarded     Answer = "discarded"
+	Unknown       Answer = "unknown"
+)
+
+// Outcome is the answer for one subscriber. admin.Outcome documents the fields.
+type Outcome struct {
+	Subscriber  string
+	Answer      Answer
+	Reason      string
+	Outstanding *states.Delivery
+	CanResend   bool
+	Withdrawal  *reasons.Withdrawal // not set for a dead letter
+}
+
+// Event is an event with its state and its history.
+type Event struct {
+	*states.Derived
+	Failures  []eventsdb.AttemptsOfRow
+	Actions   []eventsdb.ActionsOnRow
+	Stopped   map[string]string // why a subscriber currently receives no events
+	Unclaimed bool              // it is a dead letter because its type has no subscriber
+	GivenUp   bool              // an operator has discarded the event as a whole
+
+	Withdrawals *reasons.Withdrawals
+}
+
+// Outcomes returns the event's outcome for each subscriber, sorted by name.
+func Outcomes(ctx context.Context, r *states.Roster, d *Event) ([]Outcome, error) {
+	history, err := readSubscriptionHistory(ctx, r.Queries, d)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := r.Queries.SubscribersOfEvent(ctx, d.ID)
+	if err != nil {
+		return nil, err
+	}
+	registered := make(map[string]eventsdb.SubscribersOfEventRow)
+	for _, row := range rows {
+		registered[row.Name] = row
+	}
+
+	deadInRow := slices.ContainsFunc(d.Outstanding, func(l states.Delivery) bool { return l.FromEventRow && l.State == states.Dead })
+	var all []Outcome
+	for _, m := range r.MembersWhere(func(m *states.Member) bool { return m.Name != "" }) {
+		current := registered[m.Name]
+		o := Outcome{Subscriber: m.Name}
+		switch outstanding := d.OutstandingFor(m.Name); {
+		case len(outstanding) > 0:
+			o = d.outcomeOf(outstanding[0])
+		case current.Withheld && current.Wanted && deadInRow:
+			// The event is a dead letter from before Outbox adopted the service's table. The
+			// subscriber skipped it when it first started.
+			o.Answer = Outstanding
+			o.Outstanding = &states.Delivery{Subscriber: m.Name, State: states.Waiting}
+			o.Reason = "it gets this adopted dead letter when an operator retries it"
+		case m.Missing != m.MissingSince.Valid:
+			o.Answer = Unknown
+			o.Reason = "the running worker has not registered its subscribers"
+		default:
+			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
+			if w := d.Withdrawals.Of(d.ID, m.Name); w != nil && !history.gotAnyway(current, w.At) {
+				v = verdict{NotSubscribed, withdrawnBy(w)}
+				if w.Discarded {
+					v.answer = Discarded
+				}
+				o.Withdrawal = w
+			}
+			o.Answer = v.answer
+			o.Reason = v.reason
+			o.CanResend = slices.Contains(d.DoneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
+		}
+		if (o.Answer == Outstanding || o.Answer == Discarded) && history.mayHaveRepeated(m.Name) && !d.isWithdrawn(m.Name) {
+			o.Reason = strings.TrimPrefix(o.Reason+"; it may have been delivered before a resend or replay", "; ")
+		}
+		all = append(all, o)
+	}
+
+	awaiting, err := standbysAwaiting(ctx, r, d.ID)
+	if err != nil {
+		return nil, err
+	}
+	return withStandbys(history.withRetired(all), awaiting), nil
+}
+
+// withRetired adds the outcomes of the subscribers that a move or a merge has removed, if they may
+// have received the event. A subscriber that has had the same name takes over such an outcome.
+func (h *subscriptionHistory) withRetired(all []Outcome) []Outcome {
+	for _, s := range h.subscriptions {
+		timeline := h.retired(s)
+		if timeline == nil || !timeline[0].RecordedAt.Time.Equal(s.RecordedAt.Time) {
+			continue
+		}
+		v := h.verdictFor(eventsdb.SubscribersOfEventRow{Name: s.Subscriber}, timeline)
+		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == s.Subscriber })
+		if i < 0 {
+			i = slices.IndexFunc(all, func(o Outcome) bool { return h.wasCalled(o.Subscriber, s.Subscriber) })
+		}
+		switch {
+		case v.answer == NotSubscribed:
+		case i < 0:
+			all = append(all, Outcome{Subscriber: s.Subscriber, Answer: v.answer, Reason: v.reason})
+		case all[i].Answer == NotSubscribed, all[i].Answer == Unknown && v.answer == Delivered:
+			all[i].Answer = v.answer
+			all[i].Reason = v.reason
+		}
+	}
+	return all
+}
+
+// standbysAwaiting returns the subscribers that will receive the event when a standby replica takes
+// over. Such a standby subscribes to types that the active workers skip: see admin.Awaited.
+func standbysAwaiting(ctx context.Context, r *states.Roster, id int64) (subscribers []string, err error) {
+	groups := make(map[string]bool)
+	for _, m := range r.Members {
+		groups[m.GroupName] = true
+	}
+	for group := range groups {
+		bySubscriber, err := periods.Read(ctx, r.Queries, group)
+		if err != nil {
+			return nil, err
+		}
+		for _, period := range slices.Concat(slices.Collect(maps.Values(bySubscriber))...) {
+			skipped, err := period.Skipped(ctx, r.Queries, id)
+			if err != nil {
+				return nil, err
+			}
+			if skipped {
+				subscribers = append(subscribers, period.Subscriber)
+			}
+		}
+	}
+	return subscribers, nil
+}
+
+// withStandbys changes "not subscribed" to "outstanding" for the subscribers in awaiting. It also
+// adds those subscribers that exist only in the standby's version.
+func withStandbys(all []Outcome, awaiting []string) []Outcome {
+	for _, name := range awaiting {
+		waiting := Outcome{
+			Subscriber:  name,
+			Answer:      Outstanding,
+			Reason:      "a new version that subscribes to this type gets the event when it takes over",
+			Outstanding: &states.Delivery{Subscriber: name, State: states.Waiting},
+		}
+		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == name })
+		switch {
+		case i < 0:
+			all = append(all, waiting)
+		case all[i].Answer == NotSubscribed:
+			all[i] = waiting
+		}
+	}
+	slices.SortFunc(all, func(a, b Outcome) int { return cmp.Compare(a.Subscriber, b.Subscriber) })
+	return all
+}
+
+// isWithdrawn reports whether the event is withdrawn from a subscriber, which thus never had it.
+func (d *Event) isWithdrawn(subscriber string) bool {
+	name := subscriber
+	if outstanding := d.OutstandingFor(subscriber); len(outstanding) > 0 {
+		name = outstanding[0].Part(d.ID).Subscriber
+	}
+	return d.Withdrawals.Of(d.ID, name) != nil
+}
+
+// outcomeOf returns the outcome for a subscriber that has yet to receive the event.
+func (d *Event) outcomeOf(l states.Delivery) Outcome {
+	o := Outcome{Subscriber: l.Subscriber, Answer: Outstanding, Outstanding: &l}
+	if why := d.Stopped[l.Subscriber]; why != "" {
+		o.Reason = l.Subscriber + " " + why
+	} else if slices.Contains(d.KeptFor, l) {
+		o.Reason = l.Subscriber + " is missing"
+	}
+	if w := d.Withdrawals.Of(d.ID, l.Subscriber); w != nil && l.State != states.Dead {
+		o.Reason = strings.TrimSuffix(withdrawnBy(w)+"; "+o.Reason, "; ")
+		o.Withdrawal = w
+	}
+	return o
+}
+
+func withdrawnBy(w *reasons.Withdrawal) string {
+	return "withdrawn by " + w.By + ", action " + w.Action.String()
+}

@@ -1,0 +1,117 @@
+package problem
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+)
+
+// IsStopping reports whether the worker is shutting down, and waits for its handlers. The report of
+// a frozen worker is out of date.
+func (w Worker) IsStopping() bool { return w.Report.Stop.Calls > 0 && !w.Frozen }
+
+// stoppingProblems reports the workers of g that are shutting down. They have no remedy, because
+// ending such a worker's session would let another replica start the same events.
+func (f *Facts) stoppingProblems(g *Group) (problems []Problem) {
+	for _, w := range g.Owners {
+		if !w.IsStopping() {
+			continue
+		}
+		waiting := "The events of its partitions wait until then."
+		if len(g.Differing) > 0 {
+			waiting = "All events of the group wait until then, because the next version is set up differently."
+		}
+		problems = append(problems, Problem{
+			Kind:  KindStopping,
+			Group: g.Name,
+			Title: "A worker of " + g.displayName() + " is stopping",
+			Text: fmt.Sprintf("The worker %s still runs %s, until %s at the latest. %s",
+				w.location(), words.Quantity(int64(w.Report.Stop.Calls), "call"), words.Clock(w.Report.Stop.By, f.At), waiting),
+		})
+	}
+	return problems
+}
+
+// waitsForStop reports whether a stopping worker explains the late event of s.
+func (f *Facts) waitsForStop(s *Subscriber) bool {
+	if s.Late.Worker != nil {
+		return s.Late.Worker.IsStopping()
+	}
+	return slices.ContainsFunc(f.Groups, func(g Group) bool {
+		return g.Name == s.Group && slices.ContainsFunc(g.Owners, Worker.IsStopping)
+	})
+}
+
+// isAddingTypes reports whether a standby is connected, and events wait for an added type.
+func (g Group) isAddingTypes() bool {
+	isAdded := func(a Awaited) bool { return !a.Dropped && a.Events != states.Number{} }
+	return len(g.Differing) > 0 && slices.ContainsFunc(g.Awaited, isAdded)
+}
+
+// awaitedProblems reports the events that wait for a version which is not running. While a
+// standby is connected, [KindDiffering] covers them instead.
+func (f *Facts) awaitedProblems(g *Group) []Problem {
+	if len(g.Differing) > 0 {
+		return nil
+	}
+	var problems []Problem
+	for _, awaited := range g.Awaited {
+		if awaited.Events == (states.Number{}) {
+			continue
+		}
+		title := awaited.Events.Of("event") + " wait for a new version of " + awaited.Subscriber
+		if awaited.Events == (states.Number{N: 1}) {
+			title = "1 event waits for a new version of " + awaited.Subscriber
+		}
+		cause := "At %s a standby subscribed it to %s, but no such replica has taken over. "
+		if awaited.Dropped {
+			cause = "At %s a deploy dropped its subscription to %s. "
+		}
+		problems = append(problems, Problem{
+			deliberate: awaited.Dropped,
+			Kind:       KindAwaited,
+			Group:      g.Name,
+			Subscriber: awaited.Subscriber,
+			Events:     awaited.Events.N,
+			Title:      title,
+			Text: fmt.Sprintf(cause+"Events since then delay neither published_at nor the archive.",
+				words.Clock(awaited.Since, f.At), strings.Join(awaited.Types, ", ")),
+			Remedies: []Remedy{
+				thenCheck("Deploy a version with that subscription, which then gets the events"),
+				{"If no such version will come, drop the events", awaited.forgetCommand(g.Name)},
+			},
+		})
+	}
+	return problems
+}
+
+// forgetCommand returns the command that ends this wait, and no other.
+func (a Awaited) forgetCommand(group string) string {
+	command := "outbox group forget-standby " + cmp.Or(group, "''") + " --subscriber " + words.Shell(a.Subscriber)
+	for _, eventType := range a.Types {
+		command += " --type " + words.Shell(eventType)
+	}
+	return command
+}
+
+// askAboutRename extends the problem of a missing subscriber, if another one has appeared in its
+// place. The usual advice, to start the old program, would then repeat events.
+func (f *Facts) askAboutRename(p Problem) Problem {
+	i := slices.IndexFunc(f.Successors, func(pair eventsdb.SuccessorsRow) bool { return pair.Name == p.Subscriber })
+	if i < 0 {
+		return p
+	}
+	successor := f.Successors[i].NewName
+	p.Text += " Was it renamed to " + successor + "? The old name would then repeat the events that the new one has handled."
+	if len(p.Remedies) > 1 { // Otherwise its own program is standing by.
+		command := "outbox subscriber rename " + words.ShellArgument(p.Subscriber, successor)
+		p.Remedies[0] = thenCheck("Only if it was not renamed, start its program again")
+		p.Remedies = slices.Insert(p.Remedies, 1, Remedy{"If it was renamed, stop the workers and merge the two", command})
+	}
+	return p
+}

@@ -1,0 +1,382 @@
+// Package states derives the states of events, and finds and counts events by their state.
+//
+// The state of an event is derived from three tables. Start reading at [Derived].
+//
+//   - events.outbox holds the events. Its retry columns apply only to the unnamed group.
+//   - events.outbox_mark holds marks: one bit per subscriber and event. It is set once the
+//     subscriber has handled, skipped or failed the event. If the unnamed group has only one
+//     subscriber, that subscriber uses the columns of events.outbox instead.
+//   - events.outbox_owed holds owed rows: the retries, dead letters and replays of individual
+//     subscribers. An onward row is an owed row that also covers the aggregate's later events.
+//
+// The examples in event_test.go are the specification. notation_test.go explains how to read them.
+package states
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/internal/lib/idrange"
+	"github.com/outbox/outbox/internal/operate/aggregate"
+	"github.com/outbox/outbox/internal/operate/pgvalue"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+)
+
+// Event is the part of an admin.Event that this package reads or derives.
+type Event struct {
+	ID            int64
+	State         State
+	AggregateType string
+	AggregateID   uuid.UUID
+	EventType     string
+	Payload       json.RawMessage
+	OccurredAt    time.Time
+	PublishedAt   *time.Time
+	RetryCount    int
+	LastError     string
+	NextRetryAt   *time.Time
+	BlockedBy     int64
+	LackedBy      []Delivery
+}
+
+// Derived is an event together with its delivery state for each subscriber. No column stores
+// that state, so it is derived here for all lists. The query CountDeliveries applies the same rules
+// on the server, for counts.
+//
+// A delivery to a subscriber is outstanding in three cases (see db/schema/07_progress.sql):
+//
+//   - The subscriber wants the event's type and has not marked the event. A mark is the
+//     subscriber's bit for the event in events.outbox_mark.
+//   - The delivery has an owed row: a retry, dead letter or replay in events.outbox_owed.
+//   - An earlier event of the aggregate has an onward row: an owed row that also covers all later
+//     events of the aggregate.
+//
+// rule:pending
+type Derived struct {
+	Event
+	// Outstanding holds the deliveries that have not succeeded yet, sorted by subscriber. An entry
+	// with FromEventRow and an empty Subscriber stands for the event as a whole.
+	Outstanding []Delivery
+	// KeptFor holds the deliveries to subscribers that have left the unnamed group, and that will
+	// receive the event if they return. These deliveries do not affect the event's state.
+	KeptFor []Delivery
+	// DoneBy names the subscribers of the event's type that have no outstanding delivery.
+	DoneBy []string
+	// UnmarkedBy names the subscribers that have yet to mark the event, whether or not they want
+	// its type.
+	UnmarkedBy []string
+	// uniform is true if the row in events.outbox describes the state of all subscribers, so that
+	// Event.LackedBy can stay empty.
+	uniform bool
+}
+
+func (s *Derived) aggregateRef() aggregate.Ref {
+	return aggregate.Ref{Type: s.AggregateType, ID: s.AggregateID}
+}
+
+// bySubscriber is a map key that pairs a subscriber's name with a second key.
+type bySubscriber[K comparable] struct {
+	subscriber string
+	key        K
+}
+
+// stateInputs holds the database rows from which the states of a batch of events are derived.
+type stateInputs struct {
+	// owed holds the owed rows of the events.
+	owed map[Part]eventsdb.OwedOfRow
+	// firstOwed holds each subscriber's earliest owed row in each aggregate, excluding dead
+	// letters.
+	firstOwed map[bySubscriber[aggregate.Ref]]eventsdb.FirstOwedInRow
+	// firstInRetry holds the id of each aggregate's earliest event that is retrying according to
+	// events.outbox.
+	firstInRetry map[aggregate.Ref]int64
+	// marks is keyed by subscriber and block number.
+	marks map[bySubscriber[int64]]bitmap
+	// wanted has an entry for each subscriber and each event type that it subscribes to.
+	wanted map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow
+}
+
+func newStateInputs() *stateInputs {
+	return &stateInputs{
+		owed:         make(map[Part]eventsdb.OwedOfRow),
+		firstOwed:    make(map[bySubscriber[aggregate.Ref]]eventsdb.FirstOwedInRow),
+		firstInRetry: make(map[aggregate.Ref]int64),
+		marks:        make(map[bySubscriber[int64]]bitmap),
+		wanted:       make(map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow),
+	}
+}
+
+// bitmap holds a subscriber's marks for one block of ids. A nil bitmap has no bit set.
+type bitmap []byte
+
+func (b bitmap) isSet(id int64) bool {
+	offset := id & (idrange.BlockSize - 1)
+	return b != nil && b[offset/8]&(0x80>>(offset%8)) != 0
+}
+
+// readBatchSize limits how many events are held in memory at a time.
+const readBatchSize = 2000
+
+// ForEachState calls visit with the state of each given event, in ascending id order. It skips ids
+// that do not exist.
+func (r *Roster) ForEachState(ctx context.Context, ids []int64, withPayloads bool, visit func(*Derived)) error {
+	for batch := range slices.Chunk(SortedUnique(ids), readBatchSize) {
+		rows, err := r.Queries.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: batch, Payloads: withPayloads})
+		if err != nil {
+			return err
+		}
+		inputs, err := r.readStateInputs(ctx, batch, rows)
+		if err != nil {
+			return err
+		}
+		for i := range rows {
+			visit(r.deriveState(&rows[i], inputs))
+		}
+	}
+	return nil
+}
+
+// readStateInputs loads everything that [Roster.deriveState] needs for a batch of events.
+func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
+	inputs := newStateInputs()
+	if err := r.readBlockers(ctx, rows, inputs); err != nil {
+		return nil, err
+	}
+
+	owed, err := r.Queries.OwedOf(ctx, eventsdb.OwedOfParams{Ids: ids, Subscribers: namesOf(r.Members)})
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range owed {
+		inputs.owed[Part{w.OutboxID, w.Subscriber}] = w
+	}
+
+	types := make(map[string]bool)
+	blocks := make(map[int64]bool)
+	for i := range rows {
+		types[rows[i].EventType] = true
+		blocks[rows[i].ID>>idrange.BlockBits] = true
+	}
+	for _, id := range inputs.firstInRetry {
+		blocks[id>>idrange.BlockBits] = true
+	}
+
+	wanted, err := r.Queries.SubscribersOfTypes(ctx, slices.Sorted(maps.Keys(types)))
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range wanted {
+		inputs.wanted[bySubscriber[string]{w.Name, w.EventType}] = w
+	}
+
+	marks, err := r.Queries.MarksInBlocks(ctx, slices.Sorted(maps.Keys(blocks)))
+	for _, m := range marks {
+		inputs.marks[bySubscriber[int64]{m.Name, m.Block}] = m.Bits.Bytes
+	}
+	return inputs, err
+}
+
+// readBlockers loads the earliest owed row and the earliest retrying event of each aggregate in
+// rows. An aggregate's events are delivered in order, so these block the later ones.
+func (r *Roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow, inputs *stateInputs) error {
+	var params eventsdb.FirstInRetryParams
+	seen := make(map[aggregate.Ref]bool, len(rows))
+	for i := range rows {
+		a := aggregate.Ref{Type: rows[i].AggregateType, ID: rows[i].AggregateID}
+		if !seen[a] {
+			seen[a] = true
+			params.AggregateTypes = append(params.AggregateTypes, a.Type)
+			params.AggregateIds = append(params.AggregateIds, a.ID)
+		}
+	}
+
+	owing := r.MembersWhere(func(m *Member) bool { return m.Owed })
+	if len(owing) > 0 {
+		first, err := r.Queries.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{
+			Subscribers:    namesOf(owing),
+			Replaying:      namesOf(r.MembersWhere(func(m *Member) bool { return m.Onward })),
+			AggregateTypes: params.AggregateTypes,
+			AggregateIds:   params.AggregateIds,
+		})
+		if err != nil {
+			return err
+		}
+		for _, f := range first {
+			inputs.firstOwed[bySubscriber[aggregate.Ref]{f.Subscriber, aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID}}] = f
+		}
+	}
+
+	if !r.hasRowInRetry {
+		return nil
+	}
+	first, err := r.Queries.FirstInRetry(ctx, params)
+	for _, f := range first {
+		inputs.firstInRetry[aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID}] = f.ID
+	}
+	return err
+}
+
+func (in *stateInputs) isMarked(m *Member, id int64) bool {
+	return in.marks[bySubscriber[int64]{m.Name, id >> idrange.BlockBits}].isSet(id)
+}
+
+// wants reports whether m subscribes to an event of the given type.
+func (in *stateInputs) wants(m *Member, eventType string, published bool) bool {
+	subscription, subscribed := in.wanted[bySubscriber[string]{m.Name, eventType}]
+	// Workers built for schema version 15 register no types, so their subscribers appear to want
+	// all of them. PassedOver means that such a worker delivered this type only to others.
+	wentToOthers := published && subscription.PassedOver
+	return subscribed && !wentToOthers
+}
+
+// deriveState computes the state of the event in row.
+func (r *Roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *Derived {
+	s := &Derived{Event: Event{
+		ID:            row.ID,
+		AggregateType: row.AggregateType,
+		AggregateID:   row.AggregateID,
+		EventType:     row.EventType,
+		Payload:       row.Payload,
+		OccurredAt:    pgvalue.FiniteOrZero(row.OccurredAt),
+		PublishedAt:   pgvalue.FiniteOrNil(row.PublishedAt),
+		RetryCount:    int(row.RetryCount),
+	}}
+	if row.LastError != nil {
+		s.LastError = *row.LastError
+	}
+
+	fromRow := s.rowDelivery(row.NextRetryAt, inputs)
+	for _, m := range r.Members {
+		s.addSubscriber(m, row.PublishedAt, fromRow, inputs)
+	}
+
+	// An unpublished event gets an entry for the event as a whole in two cases: no subscriber waits
+	// for it, or its row holds a failure that no subscriber's entry shows. Neither applies if r is
+	// restricted to a named group, because named groups ignore the retry columns of events.outbox.
+	if !row.PublishedAt.Valid && !r.namedGroupOnly {
+		s.NextRetryAt = fromRow.NextRetryAt
+		rowListed := slices.ContainsFunc(s.Outstanding, func(l Delivery) bool { return l.FromEventRow })
+		hasUnlistedFailure := fromRow.State != Waiting && !rowListed
+		if len(s.Outstanding) == 0 || hasUnlistedFailure {
+			s.Outstanding = slices.Insert(s.Outstanding, 0, fromRow)
+		}
+	}
+
+	differsFromRow := func(l Delivery) bool {
+		othersAreDone := l.Subscriber != "" && len(s.DoneBy) > 0
+		hasOwnState := l.fromOwedRow || l.State != fromRow.State || l.Behind != fromRow.Behind
+		return hasOwnState || othersAreDone
+	}
+	s.uniform = !row.PublishedAt.Valid && !slices.ContainsFunc(s.Outstanding, differsFromRow)
+	s.Event = s.eventFor(s.Outstanding)
+	return s
+}
+
+// rowDelivery returns the delivery state that the retry columns in events.outbox describe. The
+// result is meaningful only for an unpublished event.
+func (s *Derived) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInputs) Delivery {
+	l := Delivery{State: Waiting, RetryCount: s.RetryCount, LastError: s.LastError, FromEventRow: true}
+	switch {
+	case nextRetryAt.InfinityModifier == pgtype.Infinity:
+		l.State = Dead
+		return l
+	case nextRetryAt.Valid:
+		l.State = Retrying
+		l.NextRetryAt = pgvalue.FiniteOrNil(nextRetryAt)
+	}
+	if first, ok := inputs.firstInRetry[s.aggregateRef()]; ok && first < s.ID {
+		l.Behind = first
+		l.Held = true
+	}
+	return l
+}
+
+// addSubscriber derives the event's state for m, and records it in s. fromRow is the result of
+// [Derived.rowDelivery].
+func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromRow Delivery, inputs *stateInputs) {
+	published := publishedAt.Valid
+	wants := inputs.wants(m, s.EventType, published)
+	unmarked := m.needsMark(publishedAt) && !inputs.isMarked(m, s.ID)
+	if unmarked {
+		s.UnmarkedBy = append(s.UnmarkedBy, m.Name)
+	}
+	unprocessed := wants && unmarked
+
+	owedRow, isOwed := inputs.owed[Part{s.ID, m.Name}]
+	first, aggregateIsOwed := inputs.firstOwed[bySubscriber[aggregate.Ref]{m.Name, s.aggregateRef()}]
+	followsOwedRow := aggregateIsOwed && first.OutboxID < s.ID
+	followsOnwardRow := aggregateIsOwed && first.LacksAfter < s.ID
+	// The types of an unregistered subscriber are unknown, so any published event counts.
+	mayWant := wants || !m.Registered && published
+	coveredByReplay := followsOnwardRow && mayWant
+
+	l := Delivery{State: Waiting}
+	switch {
+	case isOwed:
+		l = owedDelivery(owedRow)
+	case unprocessed && m.IsFormer():
+		s.KeptFor = append(s.KeptFor, Delivery{Subscriber: m.Name, State: Waiting})
+		return
+	case unprocessed:
+		rowApplies := m.usesEventRow() && !published
+		rowFailed := fromRow.State != Waiting
+		heldByEarlierRow := fromRow.Held && !inputs.isMarked(m, fromRow.Behind)
+		if rowApplies && (rowFailed || heldByEarlierRow) {
+			l = fromRow
+		}
+	case coveredByReplay:
+		l.fromOwedRow = true
+	default:
+		if wants && !m.IsFormer() {
+			s.DoneBy = append(s.DoneBy, m.Name)
+		}
+		return
+	}
+
+	// A dead letter waits for nothing, and a held delivery already names its blocker.
+	if followsOwedRow && l.State != Dead && !l.Held {
+		l.Behind = first.OutboxID
+		l.Held = first.Failed
+	}
+	l.Subscriber = m.Name
+	s.Outstanding = append(s.Outstanding, l)
+}
+
+// eventFor returns the summary of the event, restricted to deliveries. Its State is the worst
+// of their states, or [Published] if deliveries is empty.
+func (s *Derived) eventFor(deliveries []Delivery) Event {
+	e := s.Event
+	e.State = Published
+	e.BlockedBy = 0
+	e.LackedBy = nil
+	for _, l := range deliveries {
+		e.State = worseState(e.State, l.Standing())
+		if l.Held && e.BlockedBy == 0 {
+			e.BlockedBy = l.Behind
+		}
+		if !s.uniform {
+			e.LackedBy = append(e.LackedBy, l)
+		}
+	}
+	if s.uniform && e.State == Waiting {
+		e.State = Pending
+	}
+	return e
+}
+
+// OutstandingFor returns a copy of the outstanding deliveries to subscriber. For an empty
+// subscriber, it returns all deliveries that count towards the event's state.
+func (s *Derived) OutstandingFor(subscriber string) []Delivery {
+	if subscriber == "" {
+		return slices.Clone(s.Outstanding)
+	}
+	return slices.DeleteFunc(slices.Concat(s.Outstanding, s.KeptFor), func(l Delivery) bool {
+		return l.Subscriber != subscriber
+	})
+}

@@ -1,0 +1,173 @@
+package states
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/operate/transaction"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgnames"
+)
+
+// Roster is the list of an outbox's subscribers, loaded at the start of a transaction. The state of
+// an event depends on its subscribers, so the code that reads and counts events is written as
+// methods of Roster. A roster is valid only within its transaction.
+type Roster struct {
+	Queries *eventsdb.Queries
+	Log     *reasons.Log
+	Members []*Member // sorted by name
+	// hasRowInRetry is true if some event is retrying according to the retry columns of
+	// events.outbox. Only the unnamed group uses those columns.
+	hasRowInRetry bool
+	// namedGroupOnly is true if the roster is restricted to one named group.
+	namedGroupOnly bool
+}
+
+// Member is a subscriber in the roster. It is either registered, or its name appears only in
+// events.outbox_owed, the table of each subscriber's retries, dead letters and replays. That table
+// lists events without a subscriber under the empty name.
+type Member struct {
+	// In this row, Served means that a running worker serves the subscriber. Owed means that it has
+	// rows in events.outbox_owed other than dead letters, and Onward that one of them also covers
+	// the later events of its aggregate.
+	eventsdb.KnownSubscribersRow
+	// Missing is true if the subscriber is registered, but its group's current or most recent
+	// workers do not run it.
+	Missing bool
+	// checkpoint lists the id ranges that can contain events which the subscriber has not
+	// processed, in ascending order. If it is nil, any id can.
+	checkpoint []Span
+}
+
+// WithRoster loads the roster and passes it to fn, inside the transaction of [transaction.Read].
+func WithRoster(ctx context.Context, db transaction.DB, fn func(*Roster) error) error {
+	return transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
+		r, err := ReadRoster(ctx, q)
+		if err != nil {
+			return err
+		}
+		return fn(r)
+	})
+}
+
+// ReadRoster loads the subscribers. It also tunes the planner for index lookups, for the rest of
+// q's transaction.
+func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
+	if err := q.TuneLookups(ctx); err != nil {
+		return nil, err
+	}
+	inRetry, err := q.RowsInRetry(ctx, 1)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := q.KnownSubscribers(ctx, int64(pgnames.SubscriberLock))
+	if err != nil {
+		return nil, fmt.Errorf("read the subscribers: %w", err)
+	}
+
+	// Workers built for schema version 15 do not write missing_since. So a subscriber also counts
+	// as missing if no worker serves it while its group is running.
+	groupRunning := make(map[string]bool)
+	for _, row := range rows {
+		groupRunning[row.GroupName] = groupRunning[row.GroupName] || row.Served
+	}
+
+	r := &Roster{Queries: q, Log: reasons.NewLog(q), hasRowInRetry: len(inRetry) > 0}
+	for _, row := range rows {
+		servedBySchema15 := row.Served && row.MissingSince.Valid && row.GroupName == ""
+		if servedBySchema15 {
+			// missing_since was not cleared, so the worker that now serves the subscriber is built
+			// for schema version 15. Such a worker does not record progress in events.outbox_mark,
+			// so only unpublished events count as outstanding.
+			row.Since.InfinityModifier = pgtype.Infinity
+		}
+		groupHasStartedWithout := !row.Served && (row.MissingSince.Valid || groupRunning[row.GroupName])
+		r.Members = append(r.Members, &Member{
+			KnownSubscribersRow: row,
+			Missing:             row.Registered && groupHasStartedWithout,
+		})
+	}
+	return r, nil
+}
+
+// Member returns the subscriber with the given name. It panics if there is none.
+func (r *Roster) Member(name string) *Member {
+	return r.Members[slices.IndexFunc(r.Members, func(m *Member) bool { return m.Name == name })]
+}
+
+// MembersWhere returns a new slice of the members for which keep returns true.
+func (r *Roster) MembersWhere(keep func(*Member) bool) []*Member {
+	return slices.DeleteFunc(slices.Clone(r.Members), func(m *Member) bool { return !keep(m) })
+}
+
+func namesOf(members []*Member) []string {
+	names := make([]string, len(members))
+	for i, m := range members {
+		names[i] = m.Name
+	}
+	return names
+}
+
+// ForGroup returns the roster restricted to one group. It keeps the member with the empty name,
+// because events without a subscriber concern every group.
+func (r *Roster) ForGroup(group string) *Roster {
+	return &Roster{
+		Queries:        r.Queries,
+		Log:            r.Log,
+		Members:        r.MembersWhere(func(m *Member) bool { return m.GroupName == group || m.Name == "" }),
+		hasRowInRetry:  r.hasRowInRetry && group == "",
+		namedGroupOnly: group != "",
+	}
+}
+
+// ForSubscriber returns a roster that reads only one subscriber's owed rows. It derives that
+// subscriber's deliveries correctly, but not the state of an event as a whole. The empty name
+// selects all subscribers.
+func (r *Roster) ForSubscriber(name string) *Roster {
+	one := *r
+	one.Members = r.MembersWhere(func(m *Member) bool { return name == "" || m.Name == name })
+	return &one
+}
+
+// LoneSubscriber returns the name of the unnamed group's only subscriber, whose failures are stored
+// directly in events.outbox. It returns "" if that group has no subscriber or several. Missing
+// subscribers do not count.
+func (r *Roster) LoneSubscriber() string {
+	if present := r.MembersWhere((*Member).usesEventRow); len(present) == 1 {
+		return present[0].Name
+	}
+	return ""
+}
+
+// IsOnlySubscriber reports whether name is the only subscriber of the whole outbox: it is the
+// result of [Roster.LoneSubscriber], and there is no named group.
+func (r *Roster) IsOnlySubscriber(name string) bool {
+	inNamedGroup := func(m *Member) bool { return m.GroupName != "" }
+	return name != "" && name == r.LoneSubscriber() && !slices.ContainsFunc(r.Members, inNamedGroup)
+}
+
+// usesEventRow reports whether the retry columns of events.outbox apply to the subscriber.
+func (m *Member) usesEventRow() bool { return m.Registered && m.GroupName == "" && !m.Missing }
+
+// IsFormer reports whether the subscriber is missing from the unnamed group. Neither published_at
+// nor the archive waits for such a subscriber.
+func (m *Member) IsFormer() bool { return m.GroupName == "" && m.Missing }
+
+// needsMark reports whether an event stays outstanding until the subscriber sets its bit in
+// events.outbox_mark. That applies to unpublished events, and to those published at or after
+// m.Since.
+//
+// rule:pending
+func (m *Member) needsMark(publishedAt pgtype.Timestamptz) bool {
+	switch {
+	case !m.Registered:
+		return false
+	case !publishedAt.Valid, m.Since.InfinityModifier == pgtype.NegativeInfinity:
+		return true
+	}
+	return m.Since.InfinityModifier == pgtype.Finite && !publishedAt.Time.Before(m.Since.Time)
+}
