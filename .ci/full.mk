@@ -20,7 +20,7 @@ SERVERS   ?= kafka=3.9.1 \
 include Makefile
 
 SCHEMA   = ./db/... ./migrations
-COMMANDS = ./cmd/... ./admin/... ./console/...
+COMMANDS = ./cmd/... ./admin ./internal/operate/... ./console/...
 SINKS    = ./sink/... ./inbox
 LIBRARIES = $(shell bash -c '. tools/modules.sh && libraries')
 # These packages start no goroutines of the product, or are test tools.

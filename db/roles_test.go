@@ -605,7 +605,7 @@ func queriesOfWorkers(t *testing.T) map[string]string {
 	}
 	code := read("../poller", "../poller/*/*", "../listener", "../internal/group/roster", "../internal/group/history", "../internal/worker/scheduled", "../internal/worker/preflight", "../internal/pg/pgsession")
 	found := map[string]string{"MarkPublished": eventsdb.MarkPublished, "MarkRetry": eventsdb.MarkRetry, "FetchUnpublishedBatch": eventsdb.FetchUnpublishedBatch, "ForgetReceived": eventsdb.ForgetReceived}
-	for _, q := range regexp.MustCompile("(?s)const (\\w+) = `(.*?)\n`").FindAllStringSubmatch(read("eventsdb"), -1) {
+	for _, q := range regexp.MustCompile("(?s)const (\\w+) = `(.*?)\n`").FindAllStringSubmatch(read("../internal/pg/eventsdb"), -1) {
 		if regexp.MustCompile(`\.`+q[1]+`\b`).MatchString(code) && !strings.Contains(q[2], "FROM events.outbox_delivery") {
 			found[q[1]] = q[2]
 		}
