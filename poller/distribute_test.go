@@ -17,7 +17,7 @@ import (
 // typePerSubscriber configures n subscribers. Each wants the type that is its index.
 func typePerSubscriber(n, page int) Config {
 	cfg := Config{
-		Group: testGroup, BatchSize: page, MaxBatchSize: page, MaxBatchBytes: 1 << 20, Concurrency: 4, LaneCap: 4,
+		Group: testGroup, BatchSize: page, MaxBatchSize: page, MaxBatchBytes: 1 << 20, Concurrency: 4, laneCap: 4,
 		PollInterval: time.Hour, DegradedPollInterval: time.Hour,
 	}
 	audiences := map[string][]int{}

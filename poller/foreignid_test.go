@@ -19,7 +19,7 @@ func testChosenIDsAreDelivered(t *testing.T, inGroup func(*Config)) {
 	db := pgtest.Database(t)
 	b := prepare(t, db, nil, func(c *Config) {
 		// Use limits so small that the events do not fit into memory at once.
-		c.LaneCap = 2
+		c.laneCap = 2
 		c.BatchSize = 3
 		c.MaxBatchSize = 3
 	}, inGroup)

@@ -69,7 +69,7 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 		MaxBatchSize:         100,
 		MaxBatchBytes:        1 << 20,
 		Concurrency:          64,
-		LaneCap:              16,
+		laneCap:              16,
 		PollInterval:         never,
 		DegradedPollInterval: never,
 	}
@@ -194,7 +194,7 @@ func TestOnlyALastingGapNeedsTheSequence(t *testing.T) {
 			MaxBatchSize:  100,
 			MaxBatchBytes: 1000,
 			Concurrency:   4,
-			LaneCap:       100,
+			laneCap:       100,
 		})
 		if rolledBack {
 			db.rollback(db.beginWithEvent(0))

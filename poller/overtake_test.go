@@ -86,7 +86,7 @@ func newLongReplay(t *testing.T, statement string, inGroup func(*Config)) *longR
 		c.Concurrency = 1
 		c.BatchSize = 16
 		c.MaxBatchSize = 16
-		c.LaneCap = 2
+		c.laneCap = 2
 	})
 	s.exec("UPDATE events.outbox SET published_at = now()")
 	s.adoptOutcomes()

@@ -301,11 +301,11 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 			}
 			return nil
 		}, func(c *Config) {
-			// A lane may exceed LaneCap while the queue has room, so keep the queue small.
+			// A lane may exceed laneCap while the queue has room, so keep the queue small.
 			c.BatchSize = 5
 			c.MaxBatchSize = 5
 			c.Concurrency = 2
-			c.LaneCap = 4
+			c.laneCap = 4
 		}, inGroup)
 		// Once the other aggregate's event is published, the cursor has passed the whole lane.
 		b.waitRows(1, delivered)
@@ -567,7 +567,7 @@ func testLanesAndCapacity(t *testing.T, inGroup func(*Config)) {
 			c.MaxBatchSize = 1
 			c.MaxBatchBytes = 1
 			c.Concurrency = 1
-			c.LaneCap = 1
+			c.laneCap = 1
 		}, inGroup)
 		b.waitRows(60, delivered)
 		b.checkOrder(60)

@@ -159,7 +159,7 @@ func randomConfig(t *rapid.T, ordering Ordering, subscribers int) Config {
 		BatchSize:     rapid.IntRange(1, 3).Draw(t, "batch size"),
 		MaxBatchBytes: rapid.SampledFrom([]int{1, 5, 1000}).Draw(t, "batch bytes"),
 		Concurrency:   rapid.IntRange(1, 4).Draw(t, "concurrency"),
-		LaneCap:       rapid.IntRange(1, 3).Draw(t, "lane cap"),
+		laneCap:       rapid.IntRange(1, 3).Draw(t, "lane cap"),
 		// The simulation triggers polls itself.
 		PollInterval:         time.Hour,
 		DegradedPollInterval: time.Hour,

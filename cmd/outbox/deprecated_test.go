@@ -68,8 +68,3 @@ func TestDeprecatedStatus(t *testing.T) {
 		t.Errorf("with a backlog: %+v", s)
 	}
 }
-
-func TestDeprecatedLaneCapVariable(t *testing.T) {
-	t.Parallel()
-	execute(t, "", []string{"OUTBOX_LANE_CAP=0"}, "run").fails(t, cli.ExitUsage, "OUTBOX_LANE_CAP")
-}

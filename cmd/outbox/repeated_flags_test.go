@@ -29,7 +29,7 @@ var quietFlags = map[string][]string{
 	"it checks for repeats itself": {"erase --aggregate", "--attribute", "--sink-token-file"},
 	"the last value is a harmless override": {
 		"--log-level", "--log-format", "--output", "--format", "--limit", "--lines", "--timeout", "--connect-timeout",
-		"--batch-size", "--max-batch-size", "--max-batch-bytes", "--max-body", "--lane-cap", "--concurrency",
+		"--batch-size", "--max-batch-size", "--max-batch-bytes", "--max-body", "--concurrency",
 		"--handler-timeout", "--shutdown-grace", "--max-attempts", "--poll-interval", "--degraded-poll-interval",
 		"--next-run-within", "--ordering", "--archive-zone", "--webhook-format", "--console-label",
 		"--console-payloads", "--confirm", "--for", "--via", "--services", "--rate", "--sink-rate",

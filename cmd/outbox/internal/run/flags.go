@@ -111,7 +111,6 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 		})
 	f.console.Add(cmd)
 
-	addLaneCapFlag(cmd, c)
 	flags.StringVar(&f.config.Group, "group", "", "the `name` of this worker's group; each group receives all events")
 	flags.Var(&f.since, "since",
 		"at a subscriber's first start in a --group, also deliver past events with a published_at since then (30d, 2026-12-01)")

@@ -150,13 +150,3 @@ func TestRunFlags(t *testing.T) {
 		}
 	})
 }
-
-func TestDeprecatedLaneCap(t *testing.T) {
-	t.Parallel()
-	cmd := &cobra.Command{Use: "run"}
-	f := addRunFlags(cmd)
-	//lint:ignore SA1019 the flag is deprecated with its field
-	if err := cmd.ParseFlags([]string{"--lane-cap=17"}); err != nil || f.config.LaneCap != 17 {
-		t.Errorf("%+v, %v", f.config, err)
-	}
-}

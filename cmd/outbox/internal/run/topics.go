@@ -40,7 +40,4 @@ var FlagTopics = []help.Topic{
 		"batch-size", "max-batch-size", "max-batch-bytes", "poll-interval",
 		"degraded-poll-interval", "durable-marks",
 	}},
-	{Title: "Deprecated", Flags: []string{
-		"lane-cap",
-	}},
 }
