@@ -79,7 +79,6 @@ var workerMetrics = scrapedMetrics[outbox.Health]{
 	counterOf("not_envelopes_total",
 		"Number of events whose payload was not an envelope and was delivered unchanged.",
 		func(h outbox.Health) float64 { return float64(h.NotEnvelopes) }),
-	ownerMetric,
 }
 
 var lastSweep = desc("last_sweep_timestamp_seconds",

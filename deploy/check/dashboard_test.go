@@ -17,9 +17,6 @@ import (
 	"github.com/outbox/outbox/metrics"
 )
 
-// notShown are the metrics that the dashboard leaves out.
-var notShown = []string{"outbox_owner"} // deprecated
-
 // panel holds the fields of a Grafana panel that the tests check.
 type panel struct {
 	ID          int
@@ -297,11 +294,8 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	for _, name := range known {
-		switch excepted := slices.Contains(notShown, name); {
-		case !shown[name] && !excepted:
+		if !shown[name] {
 			t.Errorf("the dashboard does not show %s", name)
-		case shown[name] && excepted:
-			t.Errorf("the dashboard shows %s, which is no exception then", name)
 		}
 	}
 }
