@@ -138,11 +138,6 @@ func Forget(ctx context.Context, db DB, subscriber string) (err error) {
 	})
 }
 
-// ErrNameTaken is never returned.
-//
-// Deprecated: [Rename] merges two subscribers instead of refusing a name that has run.
-var ErrNameTaken = errors.New("a subscriber with the new name has undelivered events")
-
 // Rename renames a subscriber, which keeps its progress, dead letters and paused state. No running
 // worker may serve either name. The subscriber stays in its group, so in a named group both names
 // must begin with "group/".

@@ -60,11 +60,6 @@ type ArchiveOptions struct {
 	Allow AllowFunc
 	// DryRun counts the events without deleting them.
 	DryRun bool
-
-	// Deprecated: Use Copy.
-	Keep CopyFunc
-	// Deprecated: Use Allow.
-	Only AllowFunc
 }
 
 // AllowFunc returns the subset of ids that [Archive] may delete. For example, audit.Recorded allows
@@ -124,7 +119,7 @@ func (o ArchiveOptions) withDefaults() (ArchiveOptions, error) {
 	o.BatchSize = cmp.Or(o.BatchSize, DefaultArchiveBatch)
 	o.Pause = cmp.Or(o.Pause, DefaultArchivePause)
 	o.Timeout = cmp.Or(o.Timeout, DefaultArchiveTimeout)
-	return o.withDeprecated()
+	return o, nil
 }
 
 // ErrArchiving is returned by [Archive] while another archive run is active on the same outbox.

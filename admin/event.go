@@ -91,11 +91,6 @@ type Event struct {
 	// and error. It is empty if the fields above apply to all subscribers. [List] includes only the
 	// entries that match its filter.
 	LackedBy []Lack `json:"lacked_by,omitempty"`
-	// Deliveries is set only by [Show], and only if the event has failed for some subscribers. It
-	// lists the subscribers whose delivery has succeeded or failed permanently.
-	//
-	// Deprecated: Use LackedBy.
-	Deliveries []Delivery `json:"deliveries,omitempty"`
 	// Withdrawal is as in [Lack]. It is set only if LackedBy is empty.
 	Withdrawal *Withdrawal `json:"withdrawal,omitempty"`
 }

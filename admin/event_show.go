@@ -151,7 +151,7 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 		return nil, err
 	}
 	d.Outcomes = convertAll(found, d.outcomeOf)
-	return d, d.readDeliveries(ctx, r.Queries)
+	return d, nil
 }
 
 // stopReasons returns the value of [Detail].Stopped. It skips dead letters, because they wait for

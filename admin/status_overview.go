@@ -49,9 +49,6 @@ type Overview struct {
 	// OldestAt is when the oldest undelivered event occurred, excluding dead letters. It is nil if
 	// there is no such event.
 	OldestAt *time.Time
-	// Due, OldestPending and OldestPendingAge are as in [Backlog].
-	Due, OldestPending int64
-	OldestPendingAge   time.Duration
 
 	// Subscribers holds the status of all subscribers, least healthy first.
 	Subscribers []SubscriberStatus
@@ -218,9 +215,6 @@ func (o *Overview) setCounts(f *problem.Facts) {
 	o.Withdrawn = f.WithdrawnOf("")
 	o.NextRetry = t.NextRetry.TimeOrNil()
 	o.OldestAt = t.Oldest.TimeOrNil()
-	o.Due = t.Due
-	o.OldestPending = t.FirstPending.ID
-	o.OldestPendingAge = t.FirstPending.Age(o.At)
 
 	o.capped = map[State]bool{
 		Pending:      t.Capped,

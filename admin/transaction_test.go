@@ -50,9 +50,6 @@ func TestOnlyCallbacksMayIdle(t *testing.T) {
 	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: addEvent(t, db, 1, isDead)}}, note, admin.Order{}))
 	check("Discard", "0", "8s")
 
-	must(admin.DiscardAny(t.Context(), db.Pool, []int64{addEvent(t, db, 1, isDead)}, note))
-	check("DiscardAny", "0", "8s")
-
 	addEvent(t, db, 1, isOld)
 	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		must(tx.Exec(t.Context(), "SET LOCAL idle_in_transaction_session_timeout = '1h'"))

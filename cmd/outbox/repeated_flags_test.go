@@ -24,7 +24,7 @@ var quietFlags = map[string][]string{
 		"--sink", "--sink-types", "--sink-former-name", "--sink-former-subscriber", "--sink-unrelated-subscriber",
 		"--sink-secret", "--sink-secret-file", "--sink-header", "--webhook-header", "--webhook-secret",
 		"--webhook-secret-file", "--secret-file", "events list --data", "dead list --data",
-		"list --data", "group forget-standby --type",
+		"group forget-standby --type",
 	},
 	"it checks for repeats itself": {"erase --aggregate", "--attribute", "--sink-token-file"},
 	"the last value is a harmless override": {

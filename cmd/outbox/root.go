@@ -89,7 +89,6 @@ once, and in order per aggregate.`,
 		retention.NewResetCopyCommand(app),
 		newVersionCommand(app),
 	)
-	root.AddCommand(events.NewDeprecatedListCommand(app))
 	root.SetCompletionCommandGroupID("Set up:")
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {

@@ -382,11 +382,11 @@ func TestEnvironment(t *testing.T) {
 			"erase --aggregate", "erase --dry-run", "erase --yes",
 			"group forget --yes", "group forget-standby --subscriber", "group forget-standby --type",
 			"group list --watch", "protect --off", "reset-copy --confirm", "reset-copy --database-url",
-			"demo --rate", "list --state", "run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
+			"demo --rate", "run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
 			"subscriber replay --yes", "subscriber list --watch",
 		}
 		for command, flags := range map[string][]string{
-			"list": listFlags, "dead list": listFlags, "events list": listFlags, "events pass": append([]string{"state"}, actFlags...),
+			"dead list": listFlags, "events list": listFlags, "events pass": append([]string{"state"}, actFlags...),
 			"events retry": append([]string{"wait", "timeout", "action"}, actFlags...), "dead retry": append([]string{"wait", "timeout", "action"}, actFlags...), "events resend": append([]string{"wait", "timeout", "action"}, actFlags...),
 			"dead discard": append([]string{"to", "action"}, actFlags...), "events discard": append([]string{"to", "action"}, actFlags...),
 		} {

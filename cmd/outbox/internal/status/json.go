@@ -72,7 +72,6 @@ type reportJSON struct {
 	Scheduled     int64         `json:"scheduled"`
 	Overdue       int64         `json:"scheduled_overdue"`
 	Withdrawn     int64         `json:"withdrawn"`
-	DeprecatedJSON
 }
 
 // object is a JSON object, which is written with sorted keys.
@@ -112,26 +111,25 @@ func (s *statusReport) MarshalJSON() ([]byte, error) {
 	}
 
 	return json.Marshal(reportJSON{
-		verdictJSON:    s.verdictJSON(),
-		Pending:        s.Pending,
-		Held:           s.Held,
-		Retrying:       s.Retrying,
-		Dead:           s.Dead,
-		Withdrawn:      s.Withdrawn,
-		OldestAt:       s.OldestAt,
-		NextRetryAt:    s.NextRetry,
-		Published:      s.Rates.Published.Now(),
-		Subscribers:    subscribers,
-		Groups:         groupsJSON(s.Overview),
-		Workers:        s.Workers,
-		Server:         s.server,
-		Database:       s.Database,
-		Standby:        s.Standby,
-		SchemaVersion:  s.SchemaVersion,
-		SchemaNeeded:   s.SchemaNeeded,
-		Notify:         s.Notify,
-		Scheduled:      s.Scheduled.Events.N,
-		Overdue:        s.Scheduled.Overdue.N,
-		DeprecatedJSON: s.deprecated,
+		verdictJSON:   s.verdictJSON(),
+		Pending:       s.Pending,
+		Held:          s.Held,
+		Retrying:      s.Retrying,
+		Dead:          s.Dead,
+		Withdrawn:     s.Withdrawn,
+		OldestAt:      s.OldestAt,
+		NextRetryAt:   s.NextRetry,
+		Published:     s.Rates.Published.Now(),
+		Subscribers:   subscribers,
+		Groups:        groupsJSON(s.Overview),
+		Workers:       s.Workers,
+		Server:        s.server,
+		Database:      s.Database,
+		Standby:       s.Standby,
+		SchemaVersion: s.SchemaVersion,
+		SchemaNeeded:  s.SchemaNeeded,
+		Notify:        s.Notify,
+		Scheduled:     s.Scheduled.Events.N,
+		Overdue:       s.Scheduled.Overdue.N,
 	})
 }

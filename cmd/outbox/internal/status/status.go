@@ -64,11 +64,7 @@ locked against reads, the command names the holder and exits with 1.`,
 			if lock, locked := admin.ProblemOf(err); locked {
 				return newLockedStatus(lock), nil
 			}
-			s := &statusReport{Overview: o, server: errtext.Server(&conn.Config().Config)}
-			if err == nil && cmd.Flag("output").Value.String() == "json" {
-				err = s.deprecated.read(ctx, conn, o)
-			}
-			return s, err
+			return &statusReport{Overview: o, server: errtext.Server(&conn.Config().Config)}, err
 		},
 	})
 }
@@ -76,8 +72,7 @@ locked against reads, the command names the holder and exits with 1.`,
 // statusReport is the output of `outbox status`.
 type statusReport struct {
 	*admin.Overview
-	server     string
-	deprecated DeprecatedJSON
+	server string
 }
 
 var verdictTones = map[admin.Verdict]screen.Tone{
