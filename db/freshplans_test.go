@@ -3,9 +3,9 @@ package db_test
 import (
 	"testing"
 
-	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 func TestFreshPlans(t *testing.T) {
@@ -23,7 +23,7 @@ func TestFreshPlans(t *testing.T) {
 		return value[int64](t, conn, "SELECT seq_scan FROM pg_stat_xact_user_tables WHERE relid = 'events.outbox'::regclass")
 	}
 	prepared := eventsdb.New(conn)
-	fresh := eventsdb.New(db.FreshPlans(conn))
+	fresh := eventsdb.New(pgsession.FreshPlans(conn))
 
 	// Run the statement often enough for PostgreSQL to cache a plan, while the table has one page.
 	for range 10 {

@@ -167,7 +167,8 @@ var poolCases = []planCase{
 	}, []string{"outbox_pkey", "outbox_unpublished_idx"}, 10},
 }
 
-// operatorCases are the operators' queries, which are planned for each call. See db.FreshPlans.
+// operatorCases are the operators' queries, which are planned for each call. See
+// pgsession.FreshPlans.
 var operatorCases = []planCase{
 	{"RefusedMessages", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.RefusedMessages(ctx, "outbox.refused"))

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"pgregory.net/rapid"
 
-	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -30,7 +30,7 @@ type session struct {
 
 func newSession(t *testing.T) *session {
 	conn := pgtest.Database(t).Connect(t)
-	s := &session{DBTX: db.FreshPlans(conn), t: t, conn: conn, before: func(string) {}}
+	s := &session{DBTX: pgsession.FreshPlans(conn), t: t, conn: conn, before: func(string) {}}
 	s.q = eventsdb.New(s)
 	s.run("ALTER TABLE events.outbox SET (autovacuum_enabled = off)")
 	return s

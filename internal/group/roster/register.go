@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -145,7 +144,8 @@ func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries,
 // withRosterLock runs do in a transaction that holds the roster lock.
 func withRosterLock(ctx context.Context, on pgsession.Beginner, do func(pgx.Tx, *eventsdb.Queries) error) error {
 	return pgsession.Within(ctx, on, pgsession.Registering, func(tx pgx.Tx) error {
-		q := eventsdb.New(db.FreshPlans(tx)) // events.outbox_owed can grow from empty to huge meanwhile.
+		// events.outbox_owed can grow from empty to huge meanwhile.
+		q := eventsdb.New(pgsession.FreshPlans(tx))
 		if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
 			return err
 		}

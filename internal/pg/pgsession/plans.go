@@ -6,7 +6,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -29,7 +28,7 @@ func KeepPlans(cfg *pgx.ConnConfig, keepsSession func() bool) {
 	}
 }
 
-// keepsPlan reports whether sql may bypass [db.FreshPlans] on conn.
+// keepsPlan reports whether sql may bypass [FreshPlans] on conn.
 func keepsPlan(conn *pgx.Conn, sql string) bool {
 	switch sql {
 	// These plans do not depend on the number of events: see TestKeptPlansAfterABurst.
@@ -44,7 +43,7 @@ func keepsPlan(conn *pgx.Conn, sql string) bool {
 // query runs sql with a kept or a fresh plan.
 func query(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
 	if !keepsPlan(conn, sql) {
-		return db.FreshPlans(conn).Query(ctx, sql, args...)
+		return FreshPlans(conn).Query(ctx, sql, args...)
 	}
 	timeout.Progress(ctx)
 	return conn.Query(ctx, sql, args...)

@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/db"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgusable"
@@ -136,7 +135,7 @@ func transact(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) e
 // statement gets its own transaction only if the session's settings differ. Inside a transaction,
 // the settings are left unchanged.
 //
-// Statements go through [db.FreshPlans], so they work in every pgx query mode and behind any
+// Statements go through [FreshPlans], so they work in every pgx query mode and behind any
 // pooler; [KeepPlans] makes exceptions. If a pool's session turns out to be read-only, the wrapper
 // calls [Renew].
 func Statements(on eventsdb.DBTX) eventsdb.DBTX {
@@ -153,7 +152,7 @@ func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	case *sparedPool:
 		return on.DBTX
 	default:
-		return db.FreshPlans(on)
+		return FreshPlans(on)
 	}
 }
 
