@@ -24,7 +24,7 @@ type Call struct {
 	Subscriber string
 	Result     Result
 	Took       time.Duration
-	// Error is the error text, sanitised by [CleanError]. It is empty after a success.
+	// Error is the error text, sanitised by [sanitise.Error]. It is empty after a success.
 	Error string
 	// Free is true if the attempt does not count: see [RetryAfter].
 	Free bool
@@ -35,7 +35,7 @@ type Failure struct {
 	Event      *event.Event
 	Subscriber string // empty if the event's type has no subscriber
 	Took       time.Duration
-	Error      string // sanitised by [CleanError]
+	Error      string // sanitised by [sanitise.Error]
 	// Stack is the stack trace of a panic. It is valid UTF-8, and at most [MaxStackBytes] long.
 	Stack string
 	// Free is true if the caller of [Dispatcher.Report] did not count the attempt.

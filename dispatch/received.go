@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // A received event is one that the inbox has stored on behalf of another service. It has a
@@ -45,7 +46,7 @@ func (d *Dispatcher) skip(s *subscription, e *event.Event) Outcome {
 		}
 	}
 
-	text := CleanError(d.deadReason(e))
+	text := sanitise.Error(d.deadReason(e))
 	if text == "" {
 		return Outcome{Kind: Delivered, Passed: true}
 	}

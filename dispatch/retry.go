@@ -9,6 +9,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 
 	"github.com/outbox/outbox/dispatch/internal/retry"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // RetryPolicy decides how long a failed event waits. It must be safe for concurrent use.
@@ -116,7 +117,7 @@ func (d *Dispatcher) policyDelay(policy retry.Policy, attempt int) (delay time.D
 		if r := recover(); r != nil {
 			d.cfg.Log.Error().
 				Int("attempt", attempt).
-				Str("error", CleanError(fmt.Sprintf("panic: %v", r))).
+				Str("error", sanitise.Error(fmt.Sprintf("panic: %v", r))).
 				Bytes("stack", debug.Stack()).
 				Msg("retry_policy_panicked")
 			delay, ok = DefaultRetry().Delay(attempt)

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // TxSharer begins the transactions that several events share. Package outbox implements it for
@@ -103,7 +104,7 @@ func (s *SharedTx) recordFailure(events int, err error) {
 		level = zerolog.DebugLevel
 	}
 	s.d.cfg.Log.WithLevel(level).Str("subscriber", s.d.logName(s.first.name)).Int("events", events).
-		Str("error", CleanError(err.Error())).Msg("batch_split: a shared transaction has failed, so its events run alone")
+		Str("error", sanitise.Error(err.Error())).Msg("batch_split: a shared transaction has failed, so its events run alone")
 }
 
 func (s *SharedTx) suspend(reason error) {
@@ -114,7 +115,7 @@ func (s *SharedTx) suspend(reason error) {
 func (s *SharedTx) logOff(reason error) {
 	_, logged := s.logged.LoadOrStore(reason.Error(), true)
 	if !logged {
-		s.d.cfg.Log.Warn().Str("subscriber", s.d.logName(s.first.name)).Str("reason", CleanError(reason.Error())).
+		s.d.cfg.Log.Warn().Str("subscriber", s.d.logName(s.first.name)).Str("reason", sanitise.Error(reason.Error())).
 			Msg("sharing_off: each event gets its own transaction")
 	}
 }

@@ -12,7 +12,7 @@ import (
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // Scope is the instrumentation scope of all spans.
@@ -75,7 +75,7 @@ func Fail(span trace.Span, errorType, text string) {
 	if !span.IsRecording() {
 		return
 	}
-	text = dispatch.CleanError(text)
+	text = sanitise.Error(text)
 	span.SetStatus(codes.Error, text)
 	span.SetAttributes(semconv.ErrorTypeKey.String(errorType))
 	span.AddEvent(semconv.ExceptionEventName, trace.WithAttributes(semconv.ExceptionType(errorType), semconv.ExceptionMessage(text)))

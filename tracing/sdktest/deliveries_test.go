@@ -23,6 +23,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/sink/message"
 	"github.com/outbox/outbox/tracing"
 )
@@ -255,13 +256,13 @@ func TestFailures(t *testing.T) {
 		},
 		"a text that is not UTF-8": {
 			func(context.Context, *event.Event) error { return errors.New("a\xffb\x00") },
-			"*errors.errorString", dispatch.CleanError("a\xffb\x00"), "a",
+			"*errors.errorString", sanitise.Error("a\xffb\x00"), "a",
 		},
 		"an error that breaks": {
 			func(context.Context, *event.Event) error { return &brokenError{} },
 			"*sdktest.brokenError", "%!v(PANIC=Error method: runtime error: invalid memory address or nil pointer dereference)", "PANIC=Error method",
 		},
-		"a panic":  {handlerThatPanics, "panic", dispatch.CleanError("panic: boom\xff"), "panic: boom"},
+		"a panic":  {handlerThatPanics, "panic", sanitise.Error("panic: boom\xff"), "panic: boom"},
 		"a Goexit": {func(context.Context, *event.Event) error { runtime.Goexit(); return nil }, "goexit", "handler ended its goroutine (runtime.Goexit)", "runtime.Goexit"},
 		"an error of the runtime": {
 			func(_ context.Context, e *event.Event) error { return []error{}[len(e.Type):][0] },

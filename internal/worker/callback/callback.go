@@ -8,8 +8,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/repeats"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // Guard returns a function that calls f, and recovers from its panics. It logs at most one panic a
@@ -51,7 +51,7 @@ func (g *guard) run(f func()) {
 		}
 		text := "callback ended its goroutine (runtime.Goexit)"
 		if value != nil {
-			text = dispatch.CleanError(fmt.Sprintf("panic: %v", value))
+			text = sanitise.Error(fmt.Sprintf("panic: %v", value))
 		}
 		g.log.Error().Str("callback", g.name).Str("error", text).Bytes("stack", debug.Stack()).Msg("observer_panicked")
 	}()

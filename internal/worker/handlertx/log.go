@@ -5,8 +5,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // warnOfIsolation logs once for each subscriber that its transactions are weaker than the default
@@ -39,7 +39,7 @@ func logRepeats(ctx context.Context, tries int, aborted error) {
 	e, _ := event.FromContext(ctx)
 	s.Log.Warn().Int64("event_id", e.ID).Stringer("public_id", e.PublicID).Str("event_type", e.Type).
 		Str("aggregate", e.AggregateType+"/"+e.AggregateID.String()).Int("attempt", e.Attempt).
-		Str("subscriber", subscriberOf(ctx)).Int("tries", tries).Str("error", dispatch.CleanError(aborted.Error())).
+		Str("subscriber", subscriberOf(ctx)).Int("tries", tries).Str("error", sanitise.Error(aborted.Error())).
 		Msg("transaction_repeated")
 }
 

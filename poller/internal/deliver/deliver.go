@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/reserve"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -154,7 +155,7 @@ func (r *Runner) deliverOne(ctx context.Context, row *queue.Row) {
 	e, err := row.Event(r.decode)
 	if err != nil {
 		r.cfg.Log.Error().Int64("event_id", row.ID).Str("event_type", row.EventType).Err(err).Msg("event_dead")
-		r.finishWithoutHandler(row, dispatch.Dead, dispatch.CleanError(err.Error()))
+		r.finishWithoutHandler(row, dispatch.Dead, sanitise.Error(err.Error()))
 		return
 	}
 

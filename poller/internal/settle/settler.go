@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -304,7 +305,7 @@ func unsettled(batch []queue.Outcome, done []queue.Settlement) []queue.Outcome {
 func (s *Settler) writeAsRetry(ctx context.Context, o queue.Outcome, cause error) ([]queue.Settlement, []queue.Outcome, error) {
 	retry := queue.Outcome{Row: o.Row, Result: &dispatch.Outcome{
 		Kind:  dispatch.Retry,
-		Error: dispatch.CleanError("outcome " + o.Result.Kind.String() + " could not be written: " + cause.Error()),
+		Error: sanitise.Error("outcome " + o.Result.Kind.String() + " could not be written: " + cause.Error()),
 		Delay: rejectedRetryDelay,
 	}}
 	done, err := s.write(ctx, []queue.Outcome{retry})

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -57,5 +57,5 @@ func (c *wantedElsewhere) lookup(ctx context.Context, q *eventsdb.Queries, subsc
 
 // NoSubscriber returns the error text for a dead letter whose type has no subscriber.
 func NoSubscriber(eventType string) string {
-	return dispatch.CleanError(fmt.Sprintf("no subscriber for event type %.200q in any group", eventType))
+	return sanitise.Error(fmt.Sprintf("no subscriber for event type %.200q in any group", eventType))
 }

@@ -1,4 +1,5 @@
-package dispatch
+// Package sanitise makes the text of an error safe to store and to export.
+package sanitise
 
 import (
 	"strings"
@@ -8,10 +9,10 @@ import (
 // MaxErrorBytes is the maximum length of an error text in events.outbox.last_error.
 const MaxErrorBytes = 2048
 
-// CleanError makes s safe to store in events.outbox.last_error. It replaces each invalid UTF-8 byte
+// Error makes s safe to store in events.outbox.last_error. It replaces each invalid UTF-8 byte
 // with U+FFFD and removes NUL bytes, because PostgreSQL rejects both (SQLSTATE 22021). It also
 // truncates s to [MaxErrorBytes], at a rune boundary.
-func CleanError(s string) string {
+func Error(s string) string {
 	if len(s) <= MaxErrorBytes && utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 {
 		return s // The usual text needs no copy.
 	}

@@ -1,16 +1,16 @@
-package dispatch_test
+package sanitise_test
 
 import (
 	"strings"
 	"testing"
 	"unicode/utf8"
 
-	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
-func TestCleanError(t *testing.T) {
+func TestError(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("x", dispatch.MaxErrorBytes)
+	long := strings.Repeat("x", sanitise.MaxErrorBytes)
 	for _, tc := range []struct{ name, in, want string }{
 		{"an ordinary text stays", "connection refused: größer, 中文", "connection refused: größer, 中文"},
 		{"nothing stays nothing", "", ""},
@@ -25,23 +25,23 @@ func TestCleanError(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			if got := dispatch.CleanError(tc.in); got != tc.want {
+			if got := sanitise.Error(tc.in); got != tc.want {
 				t.Fatalf("got %q, want %q", got, tc.want)
 			}
 		})
 	}
 }
 
-func FuzzCleanError(f *testing.F) {
+func FuzzError(f *testing.F) {
 	f.Add("plain")
 	f.Add("a\x00\xff\xed\xa0\x80")
 	f.Add(strings.Repeat("中", 700))
 	f.Fuzz(func(t *testing.T, s string) {
-		got := dispatch.CleanError(s)
-		if !utf8.ValidString(got) || strings.ContainsRune(got, 0) || len(got) > dispatch.MaxErrorBytes {
+		got := sanitise.Error(s)
+		if !utf8.ValidString(got) || strings.ContainsRune(got, 0) || len(got) > sanitise.MaxErrorBytes {
 			t.Fatalf("PostgreSQL or the limit would refuse %q", got)
 		}
-		if again := dispatch.CleanError(got); again != got {
+		if again := sanitise.Error(got); again != got {
 			t.Fatalf("cleaning twice changes %q to %q", got, again)
 		}
 	})
