@@ -61,7 +61,7 @@ versions/rest:
 versions/newest: export GOTOOLCHAIN = $(NEWEST_GO)
 versions/newest: CORE += ./e2e/testdata/newpool
 versions/oldest versions/newest:
-	tools/test-dependencies.sh $(@F) . $(CORE) ./internal/lib/... ./internal/pg/... ./internal/spans ./sink/message $(filter-out --,$(GO_TEST))
+	tools/test-dependencies.sh $(@F) . $(CORE) ./internal/lib/... ./internal/pg/... ./sink/message $(filter-out --,$(GO_TEST))
 	for folder in $(LIBRARIES) ./tracing/sdktest; do \
 		tools/test-dependencies.sh $(@F) $$folder ./... $(filter-out --,$(GO_TEST)) || exit 1; \
 	done

@@ -31,7 +31,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/spans"
+	"github.com/outbox/outbox/internal/lib/spans"
 )
 
 // Option configures [Middleware].

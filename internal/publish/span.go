@@ -8,8 +8,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/spans"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/spans"
 )
 
 // The span options are built once, because most publish calls are not traced. Attributes that vary

@@ -13,8 +13,8 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lib/spans"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/spans"
 )
 
 // These are trace contexts, in the form of a traceparent.

@@ -19,7 +19,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/spans"
+	"github.com/outbox/outbox/internal/lib/spans"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 )

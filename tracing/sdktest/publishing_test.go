@@ -18,7 +18,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/spans"
+	"github.com/outbox/outbox/internal/lib/spans"
 )
 
 const foreign = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"

@@ -20,7 +20,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lib/redact"
-	"github.com/outbox/outbox/internal/spans"
+	"github.com/outbox/outbox/internal/lib/spans"
 	"github.com/outbox/outbox/tracing"
 )
 
