@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/overdue"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/internal/lib/timeout"
 )
 
@@ -72,8 +72,8 @@ func (c *sharedCall) awaitLate(ctx context.Context, running *event.Event, ended 
 	select {
 	case <-ended:
 	case <-time.After(withGrace(c.subscriptionOf(running).timeout)):
-		late := overdue.Call{Subscriber: c.d.logName(c.first.name), EventID: running.ID, Ended: new(atomic.Bool)}
-		overdue.Add(ctx, late)
+		late := handlerctx.OverdueCall{Subscriber: c.d.logName(c.first.name), EventID: running.ID, Ended: new(atomic.Bool)}
+		handlerctx.AddOverdue(ctx, late)
 		<-ended
 		late.Ended.Store(true)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/overdue"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 )
 
 // sharer is a [dispatch.TxSharer] that keeps the ids of the events whose transactions committed.
@@ -196,7 +196,7 @@ func TestSharedTransactionTimeout(t *testing.T) {
 		wantEqual(t, "duration of Deliver", time.Since(began), 800*time.Millisecond)
 	})
 	inFakeTime(t, "lists a hanging middleware as overdue until it returns", func(t *testing.T) {
-		var calls overdue.Calls
+		var calls handlerctx.OverdueCalls
 		l := newLedger(t, succeed, aroundBatches(func(context.Context, []*event.Event, dispatch.BatchFunc) error {
 			time.Sleep(time.Hour)
 			call, _ := calls.Oldest()

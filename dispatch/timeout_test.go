@@ -10,7 +10,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/overdue"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 )
 
 // The tests in this file use synctest's fake clock, so they never wait in real time.
@@ -255,7 +255,7 @@ func TestLongestTimeoutIsNeverExceeded(t *testing.T) {
 func TestCallIsOverdueFromItsTimeoutUntilItsEnd(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var calls overdue.Calls
+		var calls handlerctx.OverdueCalls
 		d := newDispatcher(t, dispatch.Config{Group: "shop"})
 		subscribe(t, d, "quick", succeed)
 		subscribe(t, d, "deaf", func(context.Context, *event.Event) error {

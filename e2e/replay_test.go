@@ -11,7 +11,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/replays"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 )
 
 // A replay redelivers past events while the worker runs, in order within each aggregate and without
@@ -95,7 +95,7 @@ func TestReplayTokens(t *testing.T) {
 	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond)}, func(w *outbox.Worker) {
 		w.Subscribe(outbox.AnyType, "other", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 		w.Subscribe(outbox.AnyType, "sink", outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
-			events <- (&outbox.Event{Type: replays.From(ctx)})
+			events <- (&outbox.Event{Type: handlerctx.Replay(ctx)})
 			if e.Attempt == 1 {
 				return errors.New("the answer is lost")
 			}

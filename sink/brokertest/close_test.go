@@ -17,7 +17,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/netcut"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/lib/stopping"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/kafka"
 )
@@ -131,7 +131,7 @@ func abandonDelivery(t *testing.T, s sink.Sink) {
 	t.Helper()
 	worker, stop := context.WithCancel(t.Context())
 	stop()
-	if err := s.Handle(stopping.When(worker, worker), newEvent("customer")); err == nil {
+	if err := s.Handle(handlerctx.WithShutdown(worker, worker), newEvent("customer")); err == nil {
 		t.Fatal("Handle succeeded, want an error: a silent broker confirms nothing")
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/replays"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/sink"
 )
 
@@ -131,7 +131,7 @@ func TestNATSReplay(t *testing.T) {
 	stream := n.stream("AGAIN", "again")
 	s := n.sink("again")
 	for i, token := range []string{"", "first", "second"} {
-		n.send(replays.With(t.Context(), token), s, s) // twice, as after a lost acknowledgement
+		n.send(handlerctx.WithReplay(t.Context(), token), s, s) // twice, as after a lost acknowledgement
 		n.has(stream, map[string]uint64{"again": 10 * uint64(i+1)})
 	}
 	n.hasPublicID(stream, 1, jetstream.MsgIDHeader)

@@ -21,8 +21,8 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/internal/lib/repeats"
-	"github.com/outbox/outbox/internal/lib/replays"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/internal/broker"
@@ -304,7 +304,7 @@ func (s *Sink) message(ctx context.Context, e *event.Event, shared bool) *client
 		// The NATS binding of CloudEvents does not use the content-type header.
 		headers = append(headers, message.Header{Name: "ce-datacontenttype", Value: headers[0].Value})
 	}
-	id := messageID(e, subject, replays.From(ctx), groups.From(ctx), shared)
+	id := messageID(e, subject, handlerctx.Replay(ctx), groups.From(ctx), shared)
 	headers = append(headers, message.Header{Name: jetstream.MsgIDHeader, Value: id})
 	m := &client.Msg{Subject: subject, Data: body, Header: make(client.Header, len(headers))}
 	values := make([]string, len(headers)) // one allocation for all header values

@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/internal/lib/pause"
-	"github.com/outbox/outbox/internal/lib/stopping"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -73,7 +73,7 @@ func slotOf(ctx context.Context, h *handler) (s slot, release func(), err error)
 	if h.shares {
 		warnOfWrapper(ctx)
 	}
-	waitCtx, cancel := stopping.Context(ctx)
+	waitCtx, cancel := handlerctx.UntilShutdown(ctx)
 	defer cancel()
 	if deadline, ok := ctx.Deadline(); ok {
 		waitCtx, cancel = context.WithTimeout(waitCtx, time.Until(deadline)/waitDivisor)
@@ -109,7 +109,7 @@ func (s slot) wait(ctx context.Context, connect func(context.Context) error) (de
 	defer resume()
 	waiting, endWait := context.WithCancel(ctx)
 	defer endWait()
-	unregister := stopping.AfterFunc(ctx, func() {
+	unregister := handlerctx.AfterShutdown(ctx, func() {
 		// The middleware has already run, so let the call finish unless the pool is full.
 		if pause.For(waiting, pgsession.FullAfter) == nil {
 			s.interrupt()

@@ -4,10 +4,10 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/outbox/outbox/internal/lib/stopping"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 )
 
-// subscriberPool implements [reserve.Pool].
+// subscriberPool implements [handlerctx.Pool].
 type subscriberPool struct {
 	pool      boundedPool
 	stored    string // see [admission]
@@ -24,7 +24,7 @@ type reservation struct {
 type reservationKey struct{}
 
 func (p *subscriberPool) Reserve(ctx context.Context, waiting func()) (reserved context.Context, cancel func()) {
-	waitCtx, endWait := stopping.Context(ctx)
+	waitCtx, endWait := handlerctx.UntilShutdown(ctx)
 	defer endWait()
 	release, err := takeSlot(waitCtx, p.pool, p.stored, waiting)
 	if err != nil {
@@ -55,7 +55,7 @@ func claimSlot(ctx context.Context, pool boundedPool, subscriber string) (releas
 	if reserved { // The service has changed the limit of a *sql.DB.
 		r.release()
 	}
-	waitCtx, cancel := stopping.Context(ctx)
+	waitCtx, cancel := handlerctx.UntilShutdown(ctx)
 	defer cancel()
 	return takeSlot(waitCtx, pool, subscriber, nil)
 }

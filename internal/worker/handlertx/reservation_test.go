@@ -9,13 +9,13 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
-	"github.com/outbox/outbox/internal/lib/reserve"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 )
 
 // firstPool returns the pool of the first subscriber, as a worker gets it.
-func (s *service) firstPool() reserve.Pool {
+func (s *service) firstPool() handlerctx.Pool {
 	s.SharePools(s.dispatcher, 1)
-	return reserve.PoolOf(s.ctx, 0)
+	return handlerctx.PoolOf(s.ctx, 0)
 }
 
 func TestReservation(t *testing.T) {

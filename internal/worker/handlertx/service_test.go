@@ -25,7 +25,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/stopping"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/internal/worker/handlertx"
 )
 
@@ -80,7 +80,7 @@ func newService(t *testing.T, config *pgxpool.Config, events []*outbox.Event) *s
 	s.Subscribers = &handlertx.Subscribers{Group: "billing", Log: zerolog.New(io.Discard).Hook(zerolog.HookFunc(s.record))}
 	shutdown, stop := context.WithCancel(t.Context())
 	s.stop = stop
-	s.ctx = s.NewContext(groups.With(stopping.When(t.Context(), shutdown), s.Group))
+	s.ctx = s.NewContext(groups.With(handlerctx.WithShutdown(t.Context(), shutdown), s.Group))
 
 	config.MaxConns = 2
 	config.ConnConfig.Tracer = s

@@ -12,7 +12,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/reserve"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 )
 
 // Subscribers tracks the transactional subscribers of one worker. It is safe for concurrent use.
@@ -23,8 +23,8 @@ type Subscribers struct {
 
 	mu         sync.Mutex
 	admissions []*admission
-	pools      atomic.Pointer[[]reserve.Pool] // by subscriber index; set by SharePools
-	warned     sync.Map                       // of [warning]
+	pools      atomic.Pointer[[]handlerctx.Pool] // by subscriber index; set by SharePools
+	warned     sync.Map                          // of [warning]
 }
 
 // WithAdmission returns opts, extended by an admission if h comes from [OnPGX] or [OnSQL].
@@ -79,7 +79,7 @@ func (s *Subscribers) SharePools(d *dispatch.Dispatcher, concurrency int) []disp
 
 	limits := d.Limits()
 	types := d.Types()
-	pools := make([]reserve.Pool, len(types))
+	pools := make([]handlerctx.Pool, len(types))
 	for i, subscriber := range d.Subscribers() {
 		pools[i] = s.onlyPoolOf(subscriber, len(types[i]))
 		var slots, boundedHandlers int
@@ -107,7 +107,7 @@ func (s *Subscribers) SharePools(d *dispatch.Dispatcher, concurrency int) []disp
 
 // onlyPoolOf returns the pool that all transactional handlers of a subscriber use, or nil. handlers
 // is the number of its handlers of any kind.
-func (s *Subscribers) onlyPoolOf(subscriber string, handlers int) reserve.Pool {
+func (s *Subscribers) onlyPoolOf(subscriber string, handlers int) handlerctx.Pool {
 	own := s.admissionsOf(subscriber)
 	if len(own) == 0 {
 		return nil
@@ -138,10 +138,10 @@ type subscribersKey struct{}
 
 // NewContext returns the context from which the worker derives those of its handlers.
 func (s *Subscribers) NewContext(ctx context.Context) context.Context {
-	return context.WithValue(reserve.With(ctx, s.poolOf), subscribersKey{}, s)
+	return context.WithValue(handlerctx.WithPools(ctx, s.poolOf), subscribersKey{}, s)
 }
 
-func (s *Subscribers) poolOf(subscriber int) reserve.Pool {
+func (s *Subscribers) poolOf(subscriber int) handlerctx.Pool {
 	pools := *s.pools.Load()
 	if len(pools) == 0 { // A worker without subscribers still has a reader, which skips all events.
 		return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/dispatch"
-	"github.com/outbox/outbox/internal/lib/overdue"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/worker/connect"
 	"github.com/outbox/outbox/internal/worker/dbclock"
@@ -28,7 +28,7 @@ type Worker struct {
 	Dispatcher   *dispatch.Dispatcher
 	Clock        *dbclock.Clock
 	Log          zerolog.Logger
-	Overdue      overdue.Calls
+	Overdue      handlerctx.OverdueCalls
 
 	schemaVersion atomic.Int32           // the version last read from the database
 	obstacle      atomic.Pointer[string] // the reason why events are hidden from the worker, or nil

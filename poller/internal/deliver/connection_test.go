@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
-	"github.com/outbox/outbox/internal/lib/reserve"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// busyPool is a [reserve.Pool] that has no connection for a second.
+// busyPool is a [handlerctx.Pool] that has no connection for a second.
 type busyPool struct {
 	freeAt          time.Time
 	full, servesAll bool
@@ -34,7 +34,7 @@ func (p *busyPool) ServesAll() bool { return p.servesAll }
 func (w *worker) use(p *busyPool) *busyPool {
 	p.freeAt = time.Now().Add(time.Second)
 	w.limits.Concurrency = 8
-	w.origin.HandlerContext = reserve.With(w.origin.HandlerContext, func(int) reserve.Pool { return p })
+	w.origin.HandlerContext = handlerctx.WithPools(w.origin.HandlerContext, func(int) handlerctx.Pool { return p })
 	return p
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/group/roster"
-	"github.com/outbox/outbox/internal/lib/reserve"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -101,7 +101,7 @@ func (r *Runner) deliver(row *queue.Row) {
 	}
 	ctx := row.Origin.HandlerContext
 	tx := r.sharedTxOf(row)
-	pool := reserve.PoolOf(ctx, row.Subscriber)
+	pool := handlerctx.PoolOf(ctx, row.Subscriber)
 	if pool != nil && (tx != nil || pool.ServesAll()) && !row.Unwanted {
 		var cancel func()
 		ctx, cancel = r.awaitConnection(row, pool)
@@ -117,7 +117,7 @@ func (r *Runner) deliver(row *queue.Row) {
 
 // awaitConnection reserves a connection for row's call. Further calls of the subscriber would only
 // queue behind it, so none starts meanwhile, unless some of its handlers need no connection.
-func (r *Runner) awaitConnection(row *queue.Row, pool reserve.Pool) (ctx context.Context, cancel func()) {
+func (r *Runner) awaitConnection(row *queue.Row, pool handlerctx.Pool) (ctx context.Context, cancel func()) {
 	resume := func() {}
 	ctx, cancel = pool.Reserve(row.Origin.HandlerContext, func() {
 		if pool.ServesAll() {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/outbox/outbox/internal/group/reasons"
-	"github.com/outbox/outbox/internal/lib/replays"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -37,7 +37,7 @@ func (s *Source) tagReplays(ctx context.Context, subscriber string, rows []*queu
 			}
 			if s.replays[request.Action] == nil {
 				origin := *s.Origin
-				origin.HandlerContext = replays.With(origin.HandlerContext, request.Action.String())
+				origin.HandlerContext = handlerctx.WithReplay(origin.HandlerContext, request.Action.String())
 				s.replays[request.Action] = &origin
 			}
 			r.Origin = s.replays[request.Action]

@@ -7,7 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
-	"github.com/outbox/outbox/internal/lib/replays"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -22,7 +22,7 @@ func (f *fixture) resend(ids ...int64) string {
 
 func actionsOf(rows []*queue.Row) (actions []string) {
 	for _, r := range rows {
-		actions = append(actions, replays.From(r.Origin.HandlerContext))
+		actions = append(actions, handlerctx.Replay(r.Origin.HandlerContext))
 	}
 	return actions
 }

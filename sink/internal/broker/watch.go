@@ -12,7 +12,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/batches"
-	"github.com/outbox/outbox/internal/lib/stopping"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 )
 
 const (
@@ -90,7 +90,7 @@ func (w *Watch) run(ctx context.Context, deliver func(context.Context) error) er
 	select {
 	case err := <-done:
 		return err
-	case <-stopping.From(ctx):
+	case <-handlerctx.Shutdown(ctx):
 	}
 
 	// The worker is stopping. Keep waiting only as long as confirmations arrive.

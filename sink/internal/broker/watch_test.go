@@ -8,7 +8,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/stopping"
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 )
 
 func TestStopWaitsWhileTheBrokerConfirms(t *testing.T) {
@@ -17,7 +17,7 @@ func TestStopWaitsWhileTheBrokerConfirms(t *testing.T) {
 		time.AfterFunc(time.Minute, stop)
 		var w Watch
 		began := time.Now()
-		err := w.One(stopping.When(run, run), nil, func(ctx context.Context, _ []*event.Event) []error {
+		err := w.One(handlerctx.WithShutdown(run, run), nil, func(ctx context.Context, _ []*event.Event) []error {
 			time.Sleep(time.Minute) // silence before the stop does not count
 			for range 7 {
 				time.Sleep(700 * time.Millisecond)

@@ -1,10 +1,10 @@
-// Package reserve lets a worker wait for a transactional handler's connection before it chooses the
-// events of the call. The events that become ready during the wait can then share its transaction.
-package reserve
+package handlerctx
 
 import "context"
 
-// Pool is the connection pool of all transactional handlers of one subscriber.
+// Pool is the connection pool of all transactional handlers of one subscriber. It lets a worker
+// wait for a connection before it chooses the events of the call. The events that become ready
+// during the wait can then share its transaction.
 type Pool interface {
 	// Reserve waits for a connection, and first calls waiting if none is free. The call must get
 	// the returned context, and then owns the reservation. cancel ends one that no call has used.
@@ -17,17 +17,17 @@ type Pool interface {
 	ServesAll() bool
 }
 
-type key struct{}
+type poolsKey struct{}
 
-// With returns a handler context in which poolOf returns the pool of a subscriber, by its index, or
-// nil.
-func With(ctx context.Context, poolOf func(subscriber int) Pool) context.Context {
-	return context.WithValue(ctx, key{}, poolOf)
+// WithPools returns a handler context in which poolOf returns the pool of a subscriber, by its
+// index, or nil.
+func WithPools(ctx context.Context, poolOf func(subscriber int) Pool) context.Context {
+	return context.WithValue(ctx, poolsKey{}, poolOf)
 }
 
 // PoolOf returns the pool of a subscriber, or nil if it has none or several.
 func PoolOf(ctx context.Context, subscriber int) Pool {
-	poolOf, ok := ctx.Value(key{}).(func(int) Pool)
+	poolOf, ok := ctx.Value(poolsKey{}).(func(int) Pool)
 	if !ok {
 		return nil
 	}
