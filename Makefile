@@ -98,8 +98,9 @@ test/race: PACKAGES = $(CONCURRENT)
 test/race: bin/testreport ## run tests with the race detector (PACKAGES=./e2e TIER=default,slow)
 	CGO_ENABLED=1 RAPID_CHECKS=5 $(REPORT) -tier $(TIER) -in '$(PACKAGES)' -except './poller/internal/flow ./poller/internal/yield' $(GO_TEST) $(RACE)
 
-test/compat: ## fail on an incompatible change since the last release
-	tools/compat/check.sh
+# Go's test cache does not see the packages that this test reads through `go list`.
+test/compat: ## fail if a documented name of the last release is broken, unless the changelog names it
+	go test ./cmd/outbox -vet=off -run '^TestCompatibility$$' -count=1
 
 # Tests check the other generated files.
 generate/check: ## fail if the generated files are not up to date

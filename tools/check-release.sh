@@ -24,7 +24,7 @@ note_change() {
 
 # release [VERSION] makes a release, and pushes it.
 release() {
-	TZ=Asia/Seoul tools/release.sh --keep-baselines "$@" > /dev/null
+	TZ=Asia/Seoul tools/release.sh --keep-promised "$@" > /dev/null
 	unchanged "the release has left"
 	git diff --exit-code main~2 main -- . ':!*.md' || fail "the release has changed main"
 	git switch --quiet --detach main~
@@ -35,7 +35,7 @@ release() {
 
 # refuses VERSION REASON
 refuses() {
-	! tools/release.sh --keep-baselines "$1" 2> "$work/log" || fail "\"$1\" was released"
+	! tools/release.sh --keep-promised "$1" 2> "$work/log" || fail "\"$1\" was released"
 	grep -q "$2" "$work/log" || fail "\"$1\" was not refused for \"$2\": $(cat "$work/log")"
 }
 

@@ -1,22 +1,23 @@
 #!/usr/bin/env bash
 # Prepares a release on the current branch, and pushes nothing.
-# Usage: tools/release.sh [--keep-baselines] [vX.Y.Z]
+# Usage: tools/release.sh [--keep-promised] [vX.Y.Z]
 #
 # The first commit is the release. It makes the published modules require one another: at the given
-# version, which it gets as a tag for each of them, or else at the pseudo-version of its parent. The
-# second commit takes the requirements out again. Both are made in a temporary worktree, so a
+# version, which it gets as a tag for each of them, or else at the pseudo-version of its parent. It
+# also writes the release's documented names into tools/promised.txt, unless --keep-promised is set.
+# The second commit takes the requirements out again. Both are made in a temporary worktree, so a
 # failure leaves the checkout as it was.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/modules.sh
 unset GOWORK
 
-keep_baselines=false
-if [ "${1:-}" = --keep-baselines ]; then
-	keep_baselines=true
+keep_promised=false
+if [ "${1:-}" = --keep-promised ]; then
+	keep_promised=true
 	shift
 fi
-[ $# -le 1 ] || fail "usage: [--keep-baselines] [vX.Y.Z]"
+[ $# -le 1 ] || fail "usage: [--keep-promised] [vX.Y.Z]"
 version=${1:-}
 
 tags=()
@@ -88,7 +89,7 @@ git worktree add --quiet --detach "$work"
 trap 'cd "$checkout" && git worktree remove --force "$work"' EXIT
 cd "$work"
 
-$keep_baselines || tools/compat/check.sh --update
+$keep_promised || go test ./cmd/outbox -run '^TestCompatibility$' -count=1 -args -update
 reason="The modules require one another, so that this commit always builds the same program."
 if [ -n "$version" ]; then
 	require_siblings "$version"
