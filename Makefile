@@ -43,14 +43,10 @@ help:
 
 ## Daily work (.ci/run checks each change, and .ci/full has the slow suites)
 
-demo: ## watch events travel from a transaction to a handler, or through a broker (FOR=10s VIA=nats)
+demo: ## watch events travel from a transaction to a handler (FOR=10s)
 	@echo "Building the demo. The first build downloads and compiles its dependencies, which can take minutes ..."
-ifdef VIA
-	@go run ./cmd/outbox demo --for $(FOR) --via $(VIA)
-else
 	@GOGC=400 go build -buildvcs=false -o bin/demo ./internal/demo/standalone
 	@bin/demo --for $(FOR)
-endif
 
 # Property tests try the same cases as in CI. The other targets draw a new seed for each run.
 test: export RAPID_SEED ?= 1

@@ -18,7 +18,7 @@ func TestDependencies(t *testing.T) {
 		linked   string
 		not      []string // substrings of forbidden import paths
 	}{
-		{"the program", []string{"./cmd/outbox"}, "go.opentelemetry.io/otel/sdk/trace", []string{"hibiken/asynq", "kfake"}},
+		{"the program", []string{"./cmd/outbox"}, "go.opentelemetry.io/otel/sdk/trace", []string{"hibiken/asynq", "kfake", "nats-server"}},
 		{"a service that feeds NATS", []string{".", "./sink/nats"}, "github.com/nats-io/nats.go", []string{"redis", "franz-go", "nats-server"}},
 		// Only OpenTelemetry's API is linked, because the service chooses the exporter.
 		{

@@ -54,7 +54,7 @@ var parts = map[string]map[string]part{
 		"view":      {imports: []string{"cli", "database", "flagtype", "screen"}},
 
 		"catalogue":  commandPart(),
-		"demo":       commandPart("httpserve", "sinks"),
+		"demo":       commandPart("httpserve"),
 		"doctor":     commandPart(),
 		"events":     commandPart("retention"),
 		"httpserve":  commandPart(),

@@ -1,6 +1,8 @@
 package inbox_test
 
 import (
+	"log"
+	"os"
 	"testing"
 	"time"
 
@@ -14,7 +16,15 @@ import (
 
 const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 
-func TestMain(m *testing.M) { pgtest.Main(m) }
+func TestMain(m *testing.M) {
+	if settings := os.Getenv(bankVariable); settings != "" {
+		if err := runBank(settings); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
+	pgtest.Main(m)
+}
 
 // newEvent returns an event as an outbox sends it.
 func newEvent(id string) *cloudevent.Event {

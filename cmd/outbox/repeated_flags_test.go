@@ -32,7 +32,7 @@ var quietFlags = map[string][]string{
 		"--batch-size", "--max-batch-size", "--max-batch-bytes", "--max-body", "--concurrency",
 		"--handler-timeout", "--shutdown-grace", "--max-attempts", "--poll-interval", "--degraded-poll-interval",
 		"--next-run-within", "--ordering", "--archive-zone", "--webhook-format", "--console-label",
-		"--console-payloads", "--confirm", "--for", "--via", "--services", "--rate", "--sink-rate",
+		"--console-payloads", "--confirm", "--for", "--sink-rate",
 		"--sink-concurrency", "--sink-retry-delays", "--sink-max-attempts", "--sink-aggregate-key", "--sink-format",
 	},
 }

@@ -375,14 +375,14 @@ func TestEnvironment(t *testing.T) {
 			})
 		})
 		want := []string{
-			"bench --for", "bench --html", "catalogue --check", "demo --console", "demo --database-url", "demo --for", "demo --services", "demo --via", "migrate down --all", "migrate down --yes", "migrate sql --dir", "migrate sql --format", "migrate sql --from", "migrate sql --to",
+			"bench --for", "bench --html", "catalogue --check", "demo --console", "demo --database-url", "demo --for", "migrate down --all", "migrate down --yes", "migrate sql --dir", "migrate sql --format", "migrate sql --from", "migrate sql --to",
 			"publish --aggregate-id", "publish --aggregate-type", "publish --attribute", "publish --causation-id", "publish --correlation-id",
 			"publish --data", "publish --lock-aggregate", "publish --type", "publish --version", "events list --state", "events retry --state", "status --watch", "tail --aggregate", "tail --error-contains", "tail --failed", "tail --follow", "tail --lines", "tail --state", "tail --type", "archive --dry-run", "archive --older-than", "archive --to", "archive --require-audit", "audit backfill --dry-run",
 			"scheduled list --key-prefix", "scheduled list --limit", "scheduled list --overdue", "scheduled list --watch",
 			"erase --aggregate", "erase --dry-run", "erase --yes",
 			"group forget --yes", "group forget-standby --subscriber", "group forget-standby --type",
 			"group list --watch", "protect --off", "reset-copy --confirm", "reset-copy --database-url",
-			"demo --rate", "run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
+			"run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
 			"subscriber replay --yes", "subscriber list --watch",
 		}
 		for command, flags := range map[string][]string{

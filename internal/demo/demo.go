@@ -1,9 +1,9 @@
 // Package demo implements `outbox demo`. A shop updates its invoices, and publishes an event in
-// each transaction. A worker delivers every event to a handler or to a broker.
+// each transaction. A worker delivers every event to a handler.
 //
 // Read demo.go first, which starts the worker. shop.go publishes and handles the events, story.go
 // formats the output, and database.go creates the temporary database. office.go adds failures for
-// the console to show. banks.go and bank.go are a second demo, about crashes.
+// the console to show.
 package demo
 
 import (
@@ -21,6 +21,8 @@ import (
 )
 
 const (
+	// eventInterval leaves just enough time between two events to read a line.
+	eventInterval = 400 * time.Millisecond
 	// retryAfter is the first retry delay. It is much shorter than the default of a minute, so that
 	// the user sees the retry.
 	retryAfter = 1500 * time.Millisecond
@@ -29,33 +31,20 @@ const (
 	drainTimeout = 30 * time.Second
 )
 
-// Broker is a running broker with a consumer. The demo stops it once, and starts it again.
-type Broker interface {
-	// Handler publishes an event, and returns when the broker has acknowledged it.
-	outbox.Handler
-	// Consume starts the consumer, which calls got with the type and data of each event. The calls
-	// are sequential.
-	Consume(ctx context.Context, got func(eventType string, data []byte)) error
-	// Stop stops the broker, which keeps its messages.
-	Stop()
-	// Start restarts the broker, and returns once it accepts events.
-	Start(ctx context.Context) error
-}
-
 // Run publishes events until length has passed or ctx is canceled, and prints each delivery.
 //
-// It uses a temporary database on server, or a temporary PostgreSQL if server is nil. If broker is
-// not nil, the events travel through the broker to its consumer. If startConsole is not nil, Run
-// calls it with the database's pool, and adds more subscribers for the console to show.
-func Run(ctx context.Context, out io.Writer, length time.Duration, server *pgxpool.Config, broker Broker, startConsole func(*pgxpool.Pool) error) error {
+// It uses a temporary database on server, or a temporary PostgreSQL if server is nil. If
+// startConsole is not nil, Run calls it with the database's pool, and adds more subscribers for the
+// console to show.
+func Run(ctx context.Context, out io.Writer, length time.Duration, server *pgxpool.Config, startConsole func(*pgxpool.Pool) error) error {
 	database, remove, err := makeDatabase(ctx, out, server)
 	if err != nil {
 		return err
 	}
-	return errors.Join(runShop(ctx, out, length, database, broker, startConsole), remove())
+	return errors.Join(runShop(ctx, out, length, eventInterval, database, startConsole), remove())
 }
 
-func runShop(ctx context.Context, out io.Writer, length time.Duration, database *pgxpool.Config, broker Broker, startConsole func(*pgxpool.Pool) error) error {
+func runShop(ctx context.Context, out io.Writer, length, interval time.Duration, database *pgxpool.Config, startConsole func(*pgxpool.Pool) error) error {
 	if err := migrations.Up(ctx, database.ConnConfig, nil); err != nil { // creates events.outbox
 		return err
 	}
@@ -76,7 +65,7 @@ func runShop(ctx context.Context, out io.Writer, length time.Duration, database 
 		}
 	}
 
-	s := newShop(out, pool, broker)
+	s := newShop(out, pool)
 	worker, err := outbox.NewWorker(outbox.Config{
 		Pool:          pool,
 		Retry:         retry,
@@ -110,7 +99,7 @@ func runShop(ctx context.Context, out io.Writer, length time.Duration, database 
 		}
 		shopCtx, closeShop := context.WithTimeout(ctx, length)
 		defer closeShop()
-		return s.open(workerCtx, shopCtx.Done())
+		return s.open(workerCtx, interval, shopCtx.Done())
 	})
 	return both.Wait()
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,15 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
-func TestMain(m *testing.M) {
-	if IsBank() {
-		if err := ServeBank(context.Background(), os.Stdin); err != nil {
-			os.Exit(1)
-		}
-		return
-	}
-	pgtest.Main(m)
-}
+func TestMain(m *testing.M) { pgtest.Main(m) }
 
 // output captures the demo's output. Once it contains text, Write calls seen and returns its error.
 type output struct {
@@ -51,7 +42,7 @@ func TestPromises(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	out := &output{text: "invoice 5", seen: func() error { stop(); return nil }}
-	if err := Run(ctx, out, time.Minute, nil, nil, nil); err != nil {
+	if err := Run(ctx, out, time.Minute, nil, nil); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 
@@ -106,7 +97,7 @@ func TestGivenServer(t *testing.T) {
 		{"until the time is over", time.Second, &output{}, nil},
 		{"until nobody reads any more", time.Minute, &output{text: "invoice 1", seen: func() error { return readerLeft }}, readerLeft},
 	} {
-		if err := Run(t.Context(), tt.out, tt.length, server, nil, nil); !errors.Is(err, tt.want) {
+		if err := Run(t.Context(), tt.out, tt.length, server, nil); !errors.Is(err, tt.want) {
 			t.Errorf("%s: error %v, want %v", tt.name, err, tt.want)
 		}
 		if printed := strings.Contains(tt.out.String(), nextSteps); printed != (tt.want == nil) {

@@ -17,13 +17,13 @@ import (
 // demo must keep running, and still stop when it is canceled.
 func TestVisitorOfTheConsole(t *testing.T) {
 	t.Parallel()
-	ctx, stop := context.WithCancel(WithPause(t.Context(), 50*time.Millisecond))
+	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	db := pgtest.Database(t)
 	var out bytes.Buffer
 	ended := make(chan error, 1)
 	go func() {
-		ended <- runShop(ctx, &out, time.Hour, db.Pool.Config(), nil, func(*pgxpool.Pool) error { return nil })
+		ended <- runShop(ctx, &out, time.Hour, 50*time.Millisecond, db.Pool.Config(), func(*pgxpool.Pool) error { return nil })
 	}()
 	check := func(err error) {
 		t.Helper()

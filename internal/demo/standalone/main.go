@@ -24,7 +24,7 @@ func main() {
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the program at once.
-	err := demo.Run(ctx, os.Stdout, *length, nil, nil, nil)
+	err := demo.Run(ctx, os.Stdout, *length, nil, nil)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "demo:", err)
 		os.Exit(1)

@@ -15,9 +15,9 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// otherVariable matches legitimate OUTBOX_ variables that set no flag. They belong to tests,
-// benchmarks and the demo, or Kubernetes defines them for a Service named "outbox…".
-var otherVariable = regexp.MustCompile(`^OUTBOX_((PG|TEST|BENCH|DEMO)_|UPDATE$|DEBUG_STEP$)|_SERVICE_(HOST|PORT)|_PORT_\d+_`)
+// otherVariable matches legitimate OUTBOX_ variables that set no flag. They belong to tests and
+// benchmarks, or Kubernetes defines them for a Service named "outbox…".
+var otherVariable = regexp.MustCompile(`^OUTBOX_((PG|TEST|BENCH)_|UPDATE$|DEBUG_STEP$)|_SERVICE_(HOST|PORT)|_PORT_\d+_`)
 
 // reportUnknownVariables warns about each OUTBOX_ variable that looks like a misspelling. Other
 // unknown names may belong to the user's service, so only long-running commands log them, at info
