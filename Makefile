@@ -45,7 +45,7 @@ help:
 
 demo: ## watch events travel from a transaction to a handler (FOR=10s)
 	@echo "Building the demo. The first build downloads and compiles its dependencies, which can take minutes ..."
-	@GOGC=400 go build -buildvcs=false -o bin/demo ./internal/demo/standalone
+	@GOGC=400 go build -buildvcs=false -o bin/demo ./cmd/outbox/internal/demo/standalone
 	@bin/demo --for $(FOR)
 
 # Property tests try the same cases as in CI. The other targets draw a new seed for each run.

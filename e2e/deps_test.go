@@ -27,7 +27,7 @@ func TestDependencies(t *testing.T) {
 			"go.opentelemetry.io/otel/trace",
 			append([]string{"go.opentelemetry.io/otel/sdk", "go.opentelemetry.io/otel/exporters", "go.opentelemetry.io/proto", "google.golang.org/", "prometheus", "testing", "outboxtest", "testdb", "goleak"}, brokers...),
 		},
-		{"make demo", []string{"./internal/demo/standalone"}, "github.com/pressly/goose/v3", append([]string{"cobra", "google.golang.org/", "prometheus"}, brokers...)},
+		{"make demo", []string{"./cmd/outbox/internal/demo/standalone"}, "github.com/pressly/goose/v3", append([]string{"cobra", "google.golang.org/", "prometheus"}, brokers...)},
 		{"a service's tests", []string{"./outboxtest"}, "testing", append([]string{"goleak", "rapid", "lib/pq", "prometheus"}, brokers...)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -53,8 +53,11 @@ var parts = map[string]map[string]part{
 		"complete":  {imports: []string{"cli", "database", "screen"}},
 		"view":      {imports: []string{"cli", "database", "flagtype", "screen"}},
 
+		"demo/shop":       {},
+		"demo/standalone": {imports: []string{"demo/shop"}},
+
 		"catalogue":  commandPart(),
-		"demo":       commandPart("httpserve"),
+		"demo":       commandPart("httpserve", "demo/shop"),
 		"doctor":     commandPart(),
 		"events":     commandPart("retention"),
 		"httpserve":  commandPart(),

@@ -11,10 +11,10 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/demo/shop"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/httpserve"
 	"github.com/outbox/outbox/console"
-	"github.com/outbox/outbox/internal/demo"
 )
 
 // NewCommand returns `outbox demo`.
@@ -55,7 +55,7 @@ The demo starts a temporary PostgreSQL, and removes it at the end.`,
 		}
 
 		run := func(server *pgxpool.Config) error {
-			return demo.Run(cmd.Context(), app.Stdout, time.Duration(length), server, opened)
+			return shop.Run(cmd.Context(), app.Stdout, time.Duration(length), server, opened)
 		}
 
 		if databaseURL == "" {

@@ -1,3 +1,3 @@
 // Package demo implements `outbox demo` and `outbox bench`, which both work in temporary databases.
-// Their scenarios are in internal/demo and internal/lab/measure at the root of the repository.
+// Their scenarios are in package shop, and in internal/lab/measure at the root of the repository.
 package demo

@@ -1,10 +1,10 @@
-// Package demo implements `outbox demo`. A shop updates its invoices, and publishes an event in
-// each transaction. A worker delivers every event to a handler.
+// Package shop is the scenario of `outbox demo`. A shop updates its invoices, and publishes an
+// event in each transaction. A worker delivers every event to a handler.
 //
 // Read demo.go first, which starts the worker. shop.go publishes and handles the events, story.go
 // formats the output, and database.go creates the temporary database. office.go adds failures for
 // the console to show.
-package demo
+package shop
 
 import (
 	"context"

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/outbox/outbox/internal/demo"
+	"github.com/outbox/outbox/cmd/outbox/internal/demo/shop"
 )
 
 func main() {
@@ -24,7 +24,7 @@ func main() {
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the program at once.
-	err := demo.Run(ctx, os.Stdout, *length, nil, nil)
+	err := shop.Run(ctx, os.Stdout, *length, nil, nil)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "demo:", err)
 		os.Exit(1)
