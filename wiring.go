@@ -208,7 +208,7 @@ func (w *Worker) build(db *database) (*listener.Listener, *poller.Poller, error)
 	}
 
 	signalListening := sync.OnceFunc(func() { close(w.listening) })
-	l, err = listener.New(listener.Config{
+	l = listener.New(listener.Config{
 		Connect:        func(ctx context.Context) (*pgx.Conn, error) { return db.Unchecked(ctx, "listener") },
 		ConnectTimeout: w.cfg.ConnectTimeout,
 		Handlers: map[string]func(){
@@ -238,7 +238,7 @@ func (w *Worker) build(db *database) (*listener.Listener, *poller.Poller, error)
 		OnChange: func(listener.State) { p.Look() },
 		Log:      w.cfg.Log,
 	})
-	return l, p, err
+	return l, p, nil
 }
 
 func (w *Worker) newArchiver(at daily.TimeOfDay, db *database, p *poller.Poller) *daily.Archiver {

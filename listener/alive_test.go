@@ -32,7 +32,7 @@ func (n *checks) through(pool *pgxpool.Pool) func(*Config) {
 
 func TestAlive(t *testing.T) {
 	t.Parallel()
-	longTimeout := func(c *Config) { c.ProbeTimeout = testTimeout }
+	longTimeout := func(c *Config) { c.probeTimeout = testTimeout }
 
 	t.Run("replaces routine probes, and notifications still arrive", func(t *testing.T) {
 		t.Parallel()

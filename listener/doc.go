@@ -1,6 +1,6 @@
 // Package listener calls a function for each PostgreSQL notification, and verifies that
-// notifications still arrive. It is part of the worker and is not meant to be imported: use package
-// outbox.
+// notifications still arrive. Its exported names only connect the parts of the worker, and can
+// change in any release. Services use package outbox.
 //
 // It maintains one LISTEN session with [github.com/jackc/pgxlisten]. The functions receive no data,
 // and only signal that there may be work. They are also called after every LISTEN, because earlier

@@ -3,13 +3,11 @@ package listener
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
@@ -43,10 +41,9 @@ const (
 // Create a Listener with [New] and start it with [Listener.Run]. The other methods are safe to call
 // at any time, from any goroutine.
 type Listener struct {
-	cfg     Config
-	id      string        // random prefix that identifies this listener's probes
-	running atomic.Bool   // whether Run has been called
-	wake    chan struct{} // wakes watch after the state machine has changed
+	cfg  Config
+	id   string        // random prefix that identifies this listener's probes
+	wake chan struct{} // wakes watch after the state machine has changed
 
 	mu      sync.Mutex
 	machine machine
@@ -58,18 +55,15 @@ type Listener struct {
 	pendingListens int  // number of channels whose LISTEN has not completed yet
 }
 
-// New returns a listener without connecting. If cfg is invalid, the error lists every problem.
-func New(cfg Config) (*Listener, error) {
-	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("listener config: %w", err)
-	}
+// New returns a listener without connecting.
+func New(cfg Config) *Listener {
 	cfg = cfg.withDefaults()
 	return &Listener{
 		cfg:  cfg,
 		id:   rand.Text(),
 		wake: make(chan struct{}, 1),
 		machine: machine{
-			timing: timing{listen: cfg.ConnectTimeout, interval: cfg.ProbeInterval, echo: cfg.ProbeTimeout},
+			timing: timing{listen: cfg.ConnectTimeout, interval: cfg.probeInterval, echo: cfg.probeTimeout},
 			reason: "starting",
 		},
 		backoff: backoff.NewExponentialBackOff(
@@ -79,17 +73,13 @@ func New(cfg Config) (*Listener, error) {
 			backoff.WithRandomizationFactor(0.5),
 			backoff.WithMaxElapsedTime(0), // never give up
 		),
-	}, nil
+	}
 }
 
 // Run listens until ctx is done, and then returns nil. It keeps retrying after errors such as an
 // unreachable server or a wrong password, and reports them through [Listener.State] and the log.
 // Run can be called only once.
 func (l *Listener) Run(ctx context.Context) error {
-	isFirstCall := l.running.CompareAndSwap(false, true)
-	if !isFirstCall {
-		return errors.New("listener: Run was called before")
-	}
 	watchCtx, stop := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { l.watch(watchCtx) })
@@ -208,7 +198,7 @@ func (l *Listener) checkAlive(ctx context.Context, seq uint64, conn *pgx.Conn) (
 	if l.cfg.Alive == nil || !l.Healthy() {
 		return false
 	}
-	ctx, cancel := timeout.PerWait(ctx, l.cfg.ProbeTimeout)
+	ctx, cancel := timeout.PerWait(ctx, l.cfg.probeTimeout)
 	defer cancel()
 	if l.cfg.Alive(ctx, conn) {
 		l.update(func(m *machine, now time.Time) {

@@ -60,17 +60,14 @@ func start(t *testing.T, pool *pgxpool.Pool, url string, adjust ...func(*Config)
 			_, err := pool.Exec(ctx, "SELECT pg_notify($1, $2)", probeChannel, payload)
 			return err
 		},
-		ProbeInterval: 50 * time.Millisecond,
+		probeInterval: 50 * time.Millisecond,
 		OnChange:      func(s State) { b.changes <- s },
 		Log:           zerolog.New(b.log),
 	}
 	for _, a := range adjust {
 		a(&cfg)
 	}
-	l, err := New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := New(cfg)
 	b.Listener = l
 
 	ctx, cancel := context.WithCancel(context.Background())
@@ -270,11 +267,8 @@ func TestRun(t *testing.T) {
 	t.Parallel()
 	db := pgtest.EmptyDatabase(t)
 	b := start(t, db.Pool, db.URL)
-	if s := b.nextHealthy(); s.LastEcho.IsZero() || s.Reason != "" || !s.Connected || !b.Healthy() {
+	if s := b.nextHealthy(); s.Reason != "" || !s.Connected || !b.Healthy() {
 		t.Errorf("state %+v", s)
-	}
-	if err := b.Run(t.Context()); err == nil {
-		t.Error("a second Run was accepted")
 	}
 	if err := b.stop(); err != nil {
 		t.Errorf("Run: %v", err)
@@ -433,7 +427,7 @@ func TestSuspicion(t *testing.T) {
 		db := pgtest.EmptyDatabase(t)
 		probes := make(chan struct{})
 		b := start(t, db.Pool, db.URL, func(c *Config) {
-			c.ProbeInterval = never
+			c.probeInterval = never
 			send := c.SendProbe
 			c.SendProbe = func(ctx context.Context, payload string) error {
 				select {
@@ -465,7 +459,7 @@ func TestSuspicion(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		proxy := db.Proxy(t)
-		b := start(t, db.Pool, db.Through(t, proxy), func(c *Config) { c.ProbeInterval = never })
+		b := start(t, db.Pool, db.Through(t, proxy), func(c *Config) { c.probeInterval = never })
 		b.nextHealthy()
 		proxy.Blackhole()
 		b.Suspect("a poll was first")
@@ -511,7 +505,7 @@ func TestProbe(t *testing.T) {
 		// As with a transaction pooler, LISTEN on another database succeeds but receives nothing.
 		db := pgtest.EmptyDatabase(t)
 		other := pgtest.EmptyDatabase(t)
-		b := start(t, db.Pool, other.URL, func(c *Config) { c.ProbeTimeout = 100 * time.Millisecond })
+		b := start(t, db.Pool, other.URL, func(c *Config) { c.probeTimeout = 100 * time.Millisecond })
 		if s := b.nextDegraded(); !strings.Contains(s.Reason, "--listen-url") {
 			t.Errorf("state %+v", s)
 		}
@@ -526,7 +520,7 @@ func TestProbe(t *testing.T) {
 		db := pgtest.EmptyDatabase(t)
 		start(t, db.Pool, db.URL).nextHealthy()
 		b := start(t, db.Pool, db.URL, func(c *Config) {
-			c.ProbeTimeout = 200 * time.Millisecond
+			c.probeTimeout = 200 * time.Millisecond
 			c.SendProbe = func(ctx context.Context, payload string) error {
 				_, forged, _ := strings.Cut(payload, ":")
 				_, err := db.Pool.Exec(ctx, "SELECT pg_notify($1, $2), pg_notify($1, $3)", probeChannel, "somebody:"+forged, payload+"x")

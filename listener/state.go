@@ -18,8 +18,6 @@ type State struct {
 	Degraded bool
 	// Reason explains in one line why the listener is not healthy.
 	Reason string
-	// LastEcho is the time of the last successful probe or [Config.Alive] check, or zero.
-	LastEcho time.Time
 	// Reconnects is the number of times that the listener has resumed after losing its session.
 	Reconnects int64
 }
@@ -60,12 +58,11 @@ type State struct {
 type machine struct {
 	timing timing
 
-	phase    phase
-	due      time.Time // deadline of the phase, or zero
-	seq      uint64    // sequence number of the latest probe
-	echoed   bool      // whether the current session has received an echo
-	listens  int64     // number of sessions that have completed LISTEN
-	lastEcho time.Time
+	phase   phase
+	due     time.Time // deadline of the phase, or zero
+	seq     uint64    // sequence number of the latest probe
+	echoed  bool      // whether the current session has received an echo
+	listens int64     // number of sessions that have completed LISTEN
 
 	trust     trust
 	reason    string
@@ -125,7 +122,6 @@ func (m *machine) state() State {
 		Healthy:    m.trust == trusted,
 		Degraded:   m.trust == degraded,
 		Reason:     m.reason,
-		LastEcho:   m.lastEcho,
 		Reconnects: max(0, m.listens-1),
 	}
 }
@@ -211,7 +207,6 @@ func (m *machine) echo(seq uint64, now time.Time) bool {
 	m.phase = ready
 	m.due = now.Add(m.timing.interval)
 	m.echoed = true
-	m.lastEcho = now
 
 	before := m.trust
 	m.trust = trusted

@@ -61,7 +61,7 @@ func (s *script) reported() []change { return s.m.takeChanges() }
 func (s *script) want(connected, healthy, degraded bool, reason string) {
 	s.t.Helper()
 	got := s.m.state()
-	want := State{Connected: connected, Healthy: healthy, Degraded: degraded, Reason: reason, LastEcho: got.LastEcho, Reconnects: got.Reconnects}
+	want := State{Connected: connected, Healthy: healthy, Degraded: degraded, Reason: reason, Reconnects: got.Reconnects}
 	if got != want {
 		s.t.Fatalf("state\n got %+v\nwant %+v", got, want)
 	}
@@ -100,7 +100,7 @@ func TestMachine(t *testing.T) {
 		"is healthy with the first echo and reports it": func(s *script) {
 			s.healthy().want(true, true, false, "")
 			s.wantReported(good)
-			if got := s.m.state(); got.LastEcho != s.now || got.Reconnects != 0 {
+			if got := s.m.state(); got.Reconnects != 0 {
 				s.t.Fatalf("state %+v", got)
 			}
 		},

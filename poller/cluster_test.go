@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/partitionlock"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -41,9 +42,9 @@ func TestWorkersShare(t *testing.T) {
 // cluster is a set of simulated workers that share one in-memory database.
 type cluster struct {
 	workers []*simulation
-	locks   [Partitions]*simulation // the holder of each partition, or nil
-	crashes bool                    // workers may lose their sessions
-	crashed bool                    // a session was lost, so duplicate deliveries are allowed
+	locks   [pgnames.Partitions]*simulation // the holder of each partition, or nil
+	crashes bool                            // workers may lose their sessions
+	crashed bool                            // a session was lost, so duplicate deliveries are allowed
 }
 
 func newCluster(t *rapid.T, workers, subscribers int) *cluster {
@@ -216,10 +217,10 @@ func (s *simulation) Acquire(_ context.Context, candidates partition.Set, limit 
 	defer s.interleave()
 	from := 0
 	if !s.quiet {
-		from = uniform(Partitions).Draw(s.T, "from")
+		from = uniform(pgnames.Partitions).Draw(s.T, "from")
 	}
-	for n := range Partitions {
-		n = (n + from) % Partitions
+	for n := range pgnames.Partitions {
+		n = (n + from) % pgnames.Partitions
 		if candidates.Has(n) && s.cluster.locks[n] == nil && taken.Count() < limit {
 			s.cluster.locks[n] = s
 			taken |= 1 << n
@@ -232,7 +233,7 @@ func (s *simulation) Acquire(_ context.Context, candidates partition.Set, limit 
 func (s *simulation) Release(_ context.Context, partitions partition.Set) error {
 	s.interleave()
 	defer s.interleave()
-	for n := range Partitions {
+	for n := range pgnames.Partitions {
 		if !partitions.Has(n) {
 			continue
 		}

@@ -1,6 +1,8 @@
 // Package poller is the engine of the outbox worker. It reads events from events.outbox, passes
-// them to the subscribers' handlers, and writes the outcomes back. Applications should use package
-// outbox instead of importing this one.
+// them to the subscribers' handlers, and writes the outcomes back.
+//
+// [Ordering] and its constants are for services, which also find them in package outbox. All other
+// exported names only connect the parts of the worker, and can change in any release.
 //
 // # Overview
 //

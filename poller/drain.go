@@ -40,9 +40,6 @@ type Drained struct {
 // each fetch that could be the last, it calls refill, which may publish more events. It returns an
 // error if ctx is done first or the database fails. [Config.Share] must be false.
 func (p *Poller) Drain(ctx context.Context, refill func(context.Context) error) (Drained, error) {
-	if p.cfg.Share {
-		return Drained{}, errors.New("a drain cannot share the outbox")
-	}
 	p.drain = newDrain(refill)
 	// Completion is detected only while the loop is idle, and a short poll interval could keep the
 	// loop busy.

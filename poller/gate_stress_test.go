@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/pg/pgnames"
+	"github.com/outbox/outbox/poller/internal/gate"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
@@ -23,7 +24,7 @@ import (
 var stressFor = flag.Duration("stress", 0, "run the stress test of the gate for so long")
 
 // TestGateStress searches for lost wake-ups while the worker switches between notifications and
-// polling; see [GateState].
+// polling; see [gate.Gate].
 //
 // Each round runs random transactions on several sessions, and then waits until their events are
 // handled. Nothing can hide a lost wake-up: no further event is published, the fallback poll is
@@ -106,7 +107,7 @@ func stressGate(t *testing.T, groups ...string) {
 			t.Errorf("the sweep rescued %d events, want 0: a fetch must find each event", n)
 		}
 	}
-	for _, s := range []GateState{GateLost, GateOpen, GateClosing, GateClosed} {
+	for _, s := range []gate.State{gate.Lost, gate.Open, gate.Closing, gate.Closed} {
 		if seen[s] == 0 && len(groups) == 1 {
 			t.Errorf("the gate was never in state %d (seen: %v), want every state: the test proves little otherwise", s, seen)
 		}
@@ -153,10 +154,10 @@ func createDeferredTrigger(t *testing.T, db *pgtest.DB) {
 }
 
 // watchGate samples the gate's state until stop is called. stop returns the count for each state.
-func (b *bundle) watchGate() (stop func() map[GateState]int) {
+func (b *bundle) watchGate() (stop func() map[gate.State]int) {
 	done := make(chan struct{})
 	ended := make(chan struct{})
-	seen := map[GateState]int{}
+	seen := map[gate.State]int{}
 	go func() {
 		defer close(ended)
 		for {
@@ -165,10 +166,10 @@ func (b *bundle) watchGate() (stop func() map[GateState]int) {
 				return
 			case <-time.After(500 * time.Microsecond):
 			}
-			seen[b.Stats().Gate]++
+			seen[b.gateState()]++
 		}
 	}()
-	return func() map[GateState]int {
+	return func() map[gate.State]int {
 		close(done)
 		<-ended
 		return seen

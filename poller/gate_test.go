@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/listener"
+	"github.com/outbox/outbox/poller/internal/gate"
 )
 
 // listen starts a listener that wakes the poller on each notification, as in a real worker.
@@ -25,7 +26,7 @@ func (b *bundle) listen(db *pgtest.DB) {
 		b.t.Fatal(err)
 	}
 	notified := make(chan struct{}, 1)
-	l, err := listener.New(listener.Config{
+	l := listener.New(listener.Config{
 		Connect: func(ctx context.Context) (*pgx.Conn, error) {
 			return pgx.ConnectConfig(ctx, pgsession.Config(config, "listener"))
 		},
@@ -37,9 +38,6 @@ func (b *bundle) listen(db *pgtest.DB) {
 		},
 		Log: zerolog.Nop(),
 	})
-	if err != nil {
-		b.t.Fatal(err)
-	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {
@@ -53,10 +51,18 @@ func (b *bundle) listen(db *pgtest.DB) {
 	<-notified
 }
 
+// gateState returns the state of the gate. A standby has none, so it counts as open.
+func (b *bundle) gateState() gate.State {
+	if g := b.currentGate.Load(); g != nil {
+		return g.State()
+	}
+	return gate.Open
+}
+
 // waitGate blocks until the gate is in state s.
-func (b *bundle) waitGate(s GateState) {
+func (b *bundle) waitGate(s gate.State) {
 	b.t.Helper()
-	b.wait("the gate", func() bool { return b.Stats().Gate == s })
+	b.wait("the gate", func() bool { return b.gateState() == s })
 }
 
 // terminate terminates the worker sessions with a role such as "gate", and returns their number.
@@ -91,12 +97,12 @@ func TestGate(t *testing.T) {
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
 		b.listen(db)
-		b.waitGate(GateClosed)
+		b.waitGate(gate.Closed)
 		for i := range 5 {
 			insert(t, db.Pool, 1)
 			b.waitCalls(i + 1)
 		}
-		if s := b.Stats().Gate; s != GateClosed {
+		if s := b.gateState(); s != gate.Closed {
 			t.Errorf("a few events have moved it to %d", s)
 		}
 	})
@@ -105,7 +111,7 @@ func TestGate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := start(t, db, nil)
-		b.waitGate(GateClosed)
+		b.waitGate(gate.Closed)
 		if err := b.stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -122,12 +128,12 @@ func TestGate(t *testing.T) {
 		b.run()
 		b.listen(db)
 		for range 2 {
-			b.waitGate(GateClosed)
+			b.waitGate(gate.Closed)
 			n := len(b.seen())
 			b.wait("the gate to open", func() bool {
 				insert(t, db.Pool, 1)
 				n++
-				return b.Stats().Gate == GateOpen
+				return b.gateState() == gate.Open
 			})
 			insert(t, db.Pool, 1) // This may or may not notify.
 			b.waitCalls(n + 1)
@@ -144,19 +150,19 @@ func TestGate(t *testing.T) {
 		insert(t, early, 2)
 		b := start(t, db, nil)
 		b.listen(db)
-		b.waitGate(GateClosing)
+		b.waitGate(gate.Closing)
 		commit(t, early) // It inserted before the gate began to close, so it does not notify.
 		b.waitCalls(1)
 		for i := range 5 { // These inserts notify.
 			insert(t, db.Pool, 3)
 			b.waitCalls(i + 2)
 		}
-		if s := b.Stats().Gate; s != GateClosing {
+		if s := b.gateState(); s != gate.Closing {
 			t.Errorf("the gate is in state %d although a publisher is silent", s)
 		}
 		commit(t, slow)
 		b.waitCalls(7)
-		b.waitGate(GateClosed)
+		b.waitGate(gate.Closed)
 	})
 
 	t.Run("events are still found after the gate's session is terminated", func(t *testing.T) {
@@ -165,7 +171,7 @@ func TestGate(t *testing.T) {
 		b := start(t, db, nil)
 		b.listen(db)
 		for i := range 5 {
-			b.waitGate(GateClosed)
+			b.waitGate(gate.Closed)
 			// Retry, because the gate may not have reconnected since the previous round.
 			b.wait("a session to end", func() bool { return b.terminate("gate") == 1 })
 			insert(t, db.Pool, 1)
@@ -183,9 +189,9 @@ func TestGate(t *testing.T) {
 			insert(t, db.Pool, 1)
 			b.waitCalls(i + 1)
 		}
-		s := b.Stats().Gate
+		s := b.gateState()
 		log := b.log.String()
-		if s != GateLost || strings.Count(log, "gate_lost") != 1 {
+		if s != gate.Lost || strings.Count(log, "gate_lost") != 1 {
 			t.Errorf("state %d, want lost and logged once:\n%s", s, log)
 		}
 	})
@@ -200,7 +206,7 @@ func TestGate(t *testing.T) {
 			c.DegradedPollInterval = 50 * time.Millisecond
 		})
 		b.listen(db)
-		b.waitGate(GateClosed)
+		b.waitGate(gate.Closed)
 		proxy.Blackhole()
 		b.terminate("gate")
 		b.wait("the lock to be free", func() bool { return b.gateHolders() == 0 })
@@ -211,10 +217,10 @@ func TestGate(t *testing.T) {
 			insert(t, db.Pool, 1)
 			events++
 			b.waitCalls(events)
-			return b.Stats().Gate == GateLost
+			return b.Stats().GateLost
 		})
 		proxy.Heal()
-		b.waitGate(GateClosed)
+		b.waitGate(gate.Closed)
 	})
 
 	t.Run("notifications resume after the table is replaced", func(t *testing.T) {
@@ -227,7 +233,7 @@ func TestGate(t *testing.T) {
 		b.paceLimits.OpenAt = math.MaxInt // Keep the load from opening and closing the gate.
 		b.run()
 		b.listen(db)
-		b.waitGate(GateClosed)
+		b.waitGate(gate.Closed)
 		b.exec(replaceTable)
 		b.exec(`CREATE TRIGGER outbox_notify AFTER INSERT ON events.outbox REFERENCING NEW TABLE AS new_rows
 			FOR EACH STATEMENT EXECUTE FUNCTION events.outbox_notify()`)
@@ -247,7 +253,7 @@ func TestGate(t *testing.T) {
 		slow := begin(t, db)
 		insert(t, slow, 1)
 		b := start(t, db, nil)
-		b.waitGate(GateClosing)
+		b.waitGate(gate.Closing)
 		standby := start(t, db, nil)
 		b.terminate("owner") // This hits both workers, and either may get the lock next.
 		b.wait("an owner", func() bool { return b.Stats().Owner != standby.Stats().Owner })

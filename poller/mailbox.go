@@ -25,7 +25,7 @@ type signals struct {
 	relayed        bool                 // the leader reports that publishers may not be notifying
 	redriven       bool                 // events were made due, or a subscriber was changed
 	membersChanged bool                 // a replica has joined, left or released partitions
-	gateChanged    bool                 // the [GateState] has changed, or closing is being retried
+	gateChanged    bool                 // the gate's state has changed, or closing is being retried
 	settled        [][]queue.Settlement // batches of committed outcomes
 }
 

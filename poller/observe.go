@@ -25,23 +25,19 @@ type Observer struct {
 
 // writeCallback adapts Settled for the settler, which writes outcomes, and the stamper, which sets
 // published_at. They run on different goroutines, so the returned function serialises their calls.
-func (o Observer) writeCallback() func(settle.Written) {
+func (o Observer) writeCallback() func(Batch) {
 	var mu sync.Mutex
-	return func(w settle.Written) {
+	return func(w Batch) {
 		if o.Settled != nil {
 			mu.Lock()
 			defer mu.Unlock()
-			o.Settled(Batch(w))
+			o.Settled(w)
 		}
 	}
 }
 
 // Batch describes one write of outcomes. If Err is not nil, the whole batch is written again.
-type Batch struct {
-	Published, Retried, Dead int
-	Took                     time.Duration
-	Err                      error
-}
+type Batch = settle.Written
 
 // Wakes counts how often the worker was prompted to check for events, by cause.
 type Wakes struct {
@@ -51,7 +47,7 @@ type Wakes struct {
 	// Calls counts calls to [Poller.Wake] by the embedding service.
 	Calls int64
 	// Gates counts how often the gate, the lock that makes publishers notify, closed or lost its
-	// session. Events may have been committed without a notification just before. See [GateState].
+	// session. Events may have been committed without a notification just before. See [gate.Gate].
 	Gates int64
 	// Looks counts the polls made while publishers are not required to notify.
 	Looks int64

@@ -25,7 +25,7 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 	t.Run("a worker that has started knows that it is the owner", func(t *testing.T) {
 		t.Parallel()
 		for range 10 { // Each worker has a database of its own.
-			if b := start(t, pgtest.Database(t), nil, inGroup); !b.Owner() {
+			if b := start(t, pgtest.Database(t), nil, inGroup); !b.isOwner() {
 				t.Fatal("Owner() = false after the start, want true: there is no other worker")
 			}
 		}
@@ -86,7 +86,7 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 		b.waitCalls(4)
 		lock, pid := b.fetchUnderLock(db)
 		b.exec("SELECT pg_cancel_backend($1)", pid)
-		b.wait("the failure to be noted", func() bool { return strings.Contains(b.Stats().FetchError, "57014") })
+		b.wait("the failure to be noted", func() bool { return strings.Contains(fmt.Sprint(b.Stats().FetchCause), "57014") })
 		commit(t, lock)
 		b.wait("the recovery to be noted", func() bool { return strings.Contains(b.log.String(), "fetch_recovered") })
 		close(release)
@@ -99,8 +99,8 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 		if n := strings.Count(log, "fetch_failing"); n != 1 {
 			t.Errorf("the log has fetch_failing %d times, want once: one fetch was cancelled", n)
 		}
-		if got := b.Stats().FetchError; got != "" {
-			t.Errorf("FetchError = %q, want none after the recovery", got)
+		if got := b.Stats().FetchCause; got != nil {
+			t.Errorf("FetchCause = %v, want none after the recovery", got)
 		}
 	})
 
@@ -252,7 +252,7 @@ func testOutages(t *testing.T, inGroup func(*Config)) {
 		b.waitRows(199, delivered)
 		if b.cfg.Group == "" { // Only a lone subscriber's outcome needs the event's row.
 			b.wait("the cause to be noted", func() bool {
-				return strings.Contains(b.Stats().SettleError, "event 7: locked by another session")
+				return strings.Contains(fmt.Sprint(b.Stats().SettleCause), "event 7: locked by another session")
 			})
 		} else {
 			b.waitRows(1, "id = 7 AND EXISTS (SELECT FROM events.outbox_bit('"+b.subscriberName()+"', 7))")
@@ -260,7 +260,7 @@ func testOutages(t *testing.T, inGroup func(*Config)) {
 		b.waitFailures(0, "true")
 		commit(t, open)
 		b.waitRows(200, delivered)
-		b.wait("the recovery to be noted", func() bool { return b.Stats().SettleError == "" })
+		b.wait("the recovery to be noted", func() bool { return b.Stats().SettleCause == nil })
 		if calls := len(b.seen()); calls != 201 {
 			t.Errorf("got %d calls, want 201: one for each event, and one retry", calls)
 		}

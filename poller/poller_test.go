@@ -3,6 +3,7 @@ package poller
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"strings"
@@ -441,7 +442,7 @@ func TestOutcomesOfANamedGroup(t *testing.T) {
 		insertMany(t, db.Pool, 1, 20)
 		db.Exec(t, "ALTER TABLE events.outbox ADD CONSTRAINT refuse CHECK (id <> 7 OR published_at IS NULL)")
 		b := start(t, db, nil)
-		b.wait("the cause to be noted", func() bool { return strings.Contains(b.Stats().SettleError, "refuse") })
+		b.wait("the cause to be noted", func() bool { return strings.Contains(fmt.Sprint(b.Stats().SettleCause), "refuse") })
 		b.waitRows(19, delivered)
 		insert(t, db.Pool, 7)
 		b.Wake()

@@ -6,15 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/partitionlock"
 	"github.com/outbox/outbox/poller/internal/session"
 )
-
-// Partitions is the number of hash partitions into which aggregates are divided. All running
-// workers must agree on it.
-const Partitions = pgnames.Partitions
 
 // heldPartitions tracks this worker's share of the outbox. Replicas divide the partitions among
 // themselves with advisory locks. For one worker, a partition is in one of three states:

@@ -14,7 +14,7 @@ import (
 
 // Relayed requests a fetch because the leading replica has relayed a wake-up.
 //
-// Publishers send no NOTIFY while the gate is open (see [GateState]). Only the leader knows when
+// Publishers send no NOTIFY while the gate is open (see [gate.Gate]). Only the leader knows when
 // that is the case. So the leader sends a notification of its own, called a relay, which makes the
 // other replicas poll for a while.
 func (p *Poller) Relayed() {

@@ -1,6 +1,7 @@
 package poller
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -43,12 +44,12 @@ func testOwnerSession(t *testing.T, inGroup func(*Config)) {
 		db := pgtest.Database(t)
 		b := start(t, db, nil, inGroup)
 		lock, _ := b.fetchUnderLock(db)
-		b.wait("the delay to be noted", func() bool { return strings.Contains(b.Stats().FetchError, "does something hold a lock") })
+		b.wait("the delay to be noted", func() bool { return strings.Contains(fmt.Sprint(b.Stats().FetchCause), "does something hold a lock") })
 		commit(t, lock)
 		insert(t, db.Pool, 1)
 		b.Wake()
 		b.waitCalls(1)
-		b.wait("the recovery to be noted", func() bool { return b.Stats().FetchError == "" })
+		b.wait("the recovery to be noted", func() bool { return b.Stats().FetchCause == nil })
 		if log := b.log.String(); strings.Contains(log, "owner_lost") || strings.Count(log, "fetch_failing") != 1 {
 			t.Errorf("the log is:\n%s", log)
 		}

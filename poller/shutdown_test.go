@@ -110,8 +110,8 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 		go func() { ended <- b.Run(ctx) }()
 		b.waitCalls(1)
 		cancel()
-		if err := <-ended; !errors.Is(err, ErrHandlersRemain) {
-			t.Errorf("Run returned %v, want ErrHandlersRemain: the handler is still running", err)
+		if err := <-ended; !errors.Is(err, errHandlersRemain) {
+			t.Errorf("Run returned %v, want errHandlersRemain: the handler is still running", err)
 		}
 		close(release)
 		b.wait("the handler to return", func() bool { return b.Stats().Handling == 0 })

@@ -40,7 +40,7 @@ func (s *stats) endTerm() {
 type Stats struct {
 	// Owner is true while this worker holds its group's lock, and false on a standby.
 	Owner bool
-	// Partitions is the number of partitions that this worker holds, out of [Partitions].
+	// Partitions is the number of partitions that this worker holds, out of 64.
 	Partitions int
 	// Keeper is true while this worker is the leader of its group. See [Poller.Keeper].
 	Keeper bool
@@ -48,12 +48,10 @@ type Stats struct {
 	// has the most. Handling counts the events that handlers are working on; a batch counts once
 	// per aggregate. Unsettled counts outcomes that are waiting to be written.
 	InFlight, Handling, Unsettled int
-	// SettleError explains why outcomes cannot be written. It is empty while writes succeed.
-	SettleError string
-	// FetchError explains why fetches are failing or slow. It is empty while they succeed.
-	FetchError string
-	// SettleCause and FetchCause are the errors behind SettleError and FetchError.
-	SettleCause, FetchCause error `json:"-"`
+	// SettleCause is why outcomes cannot be written. It is nil while writes succeed.
+	SettleCause error
+	// FetchCause is why fetches are failing or slow. It is nil while they succeed.
+	FetchCause error
 	// SessionPID is the PostgreSQL backend that holds this worker's lock. It is 0 on a standby.
 	SessionPID int32
 	// LastSweep is when the sweep, the background scan for missed events, last finished a
@@ -70,15 +68,16 @@ type Stats struct {
 	Unannounced bool
 	// Wakes counts this worker's wake-ups by cause.
 	Wakes Wakes
-	// Gate shows whether publishers currently send NOTIFY. It is meaningful only if Owner is true.
-	Gate GateState
+	// GateLost is true while the session of an owner's gate is disconnected. Publishers then need
+	// not notify, and the worker polls.
+	GateLost bool
 	// StopBy is when a shutdown will cancel the running handlers. It is zero before the shutdown.
-	StopBy time.Time `json:",omitzero"`
+	StopBy time.Time
 	// Receivers has one entry per subscriber. It is empty on a standby.
 	Receivers []Receiver
 	// Pauses lists the pauses of ten seconds or more that receivers have requested, while they
 	// last.
-	Pauses []Pause `json:",omitempty"`
+	Pauses []Pause
 }
 
 // Pause is a period in which the worker starts no call for a subscriber, at its receiver's request.
@@ -103,14 +102,14 @@ type Receiver struct {
 	Reason string
 	// Rate is the adaptive rate limit in calls per second, or 0 if the worker does not limit itself.
 	// RateReason is the error that last lowered the limit.
-	Rate       float64 `json:",omitempty"`
-	RateReason string  `json:",omitempty"`
+	Rate       float64
+	RateReason string
 }
 
 // Stats returns a snapshot. It is cheap and does not query the database.
 func (p *Poller) Stats() Stats {
 	s := Stats{
-		Owner:         p.Owner(),
+		Owner:         p.isOwner(),
 		Partitions:    int(p.stats.partitions.Load()),
 		Keeper:        p.Keeper(),
 		Unsettled:     p.settler.Unsettled(),
@@ -125,17 +124,11 @@ func (p *Poller) Stats() Stats {
 	if by := p.stats.stopBy.Load(); by != nil {
 		s.StopBy = *by
 	}
-	if s.SettleCause != nil {
-		s.SettleError = s.SettleCause.Error()
-	}
-	if s.FetchCause != nil {
-		s.FetchError = s.FetchCause.Error()
-	}
 	if session := p.session.Load(); session != nil {
 		s.SessionPID = session.PID
 	}
 	if g := p.currentGate.Load(); g != nil {
-		s.Gate = GateState(g.State())
+		s.GateLost = g.State() == gate.Lost
 	}
 	m := p.memory()
 	s.InFlight, s.Handling = m.Counts()
@@ -171,23 +164,3 @@ func (p *Poller) Stats() Stats {
 	}
 	return s
 }
-
-// GateState is the state of the gate, an advisory lock that tells publishers whether to send
-// NOTIFY. Commits that notify are serialised, so a busy worker opens the gate and polls instead.
-// See https://github.com/outbox/outbox/blob/main/db/schema/05_notifications.sql.
-type GateState int32
-
-const (
-	// GateOpen means that publishers need not notify, and the worker polls every few milliseconds.
-	GateOpen = GateState(gate.Open)
-	// GateClosing means that new transactions notify, but those in progress may not. The worker
-	// polls, at first every few milliseconds.
-	GateClosing = GateState(gate.Closing)
-	// GateClosed means that all publishers notify, and the worker sleeps until one does.
-	GateClosed = GateState(gate.Closed)
-	// GateLost means that the gate's session is disconnected. Publishers need not notify, and the
-	// worker polls.
-	GateLost = GateState(gate.Lost)
-	// GateElsewhere means that another replica operates the gate and wakes this worker.
-	GateElsewhere = GateState(gate.Elsewhere)
-)

@@ -81,7 +81,8 @@ const (
 	AuditLock int64 = 0x6175646974 // "audit"
 )
 
-// Partitions is the number of partitions that aggregates are hashed into.
+// Partitions is the number of partitions that aggregates are hashed into. All running workers must
+// agree on it.
 const Partitions = 64
 
 // The prefixes of application_name.

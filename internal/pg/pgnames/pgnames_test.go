@@ -3,6 +3,8 @@ package pgnames
 import (
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/internal/lib/groups"
 )
 
 func TestDestination(t *testing.T) {
@@ -35,5 +37,19 @@ func TestDestination(t *testing.T) {
 	}
 	if !strings.HasPrefix(Application+OwnerRole("x"), OwnerApplication) {
 		t.Error("the owner's sessions are not found by their prefix")
+	}
+}
+
+// LISTEN silently truncates a name of more than 63 bytes.
+func TestChannelsOfTheLongestGroup(t *testing.T) {
+	t.Parallel()
+	group := "g"
+	for groups.CheckName(group+"g") == nil && len(group) < 63 {
+		group += "g"
+	}
+	for _, channel := range []string{ReleaseChannel, RelayChannel} {
+		if name := OfGroup(channel, group); len(name) > 63 {
+			t.Errorf("%s has %d bytes", name, len(name))
+		}
 	}
 }

@@ -107,7 +107,7 @@ func newState(p poller.Stats, l listener.State, stalled []dispatch.Stalled, newe
 	case p.Unannounced:
 		s.fault.Kind = presence.Unannounced
 		s.degrade("events arrive that no notification announced: see `outbox migrate notify`")
-	case p.Owner && p.Gate == poller.GateLost && p.StopBy.IsZero(): // A stop closes that session.
+	case p.Owner && p.GateLost && p.StopBy.IsZero(): // A stop closes that session.
 		s.fault.Kind = presence.Polling
 		s.degrade("the session of the gate is not connected: events are found by polling")
 	case newerSchema != nil:

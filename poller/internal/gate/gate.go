@@ -20,7 +20,7 @@ import (
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
-// State says whether publishers notify. The public poller.GateState has the same values.
+// State says whether publishers notify.
 type State int32
 
 // The states of a [Gate].
