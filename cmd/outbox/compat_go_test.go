@@ -26,6 +26,8 @@ var (
 	ourName = regexp.MustCompile(regexp.QuoteMeta(rootModule) + `[\w/]*\.\w+`)
 	// parameterName matches the name of a parameter or result, which a caller does not depend on.
 	parameterName = regexp.MustCompile(`(\(|, )[a-z_#][\w#]* `)
+	// loneResult matches a single result in parentheses, which it needs only if it has a name.
+	loneResult = regexp.MustCompile(`\) \(([^(),]+)\)`)
 )
 
 // goAPI is the exported Go API of the libraries. Its names have the form "sink/kafka.Scheme" or
@@ -151,7 +153,8 @@ func (api goAPI) surface(names []string) surface {
 		text = ourName.ReplaceAllStringFunc(text, func(qualified string) string {
 			return cmp.Or(spelling[api.types[shortName(qualified)]], "undocumented")
 		})
-		found[name] = parameterName.ReplaceAllString(text, "$1")
+		text = parameterName.ReplaceAllString(text, "$1")
+		found[name] = loneResult.ReplaceAllString(text, ") $1")
 	}
 	return found
 }
