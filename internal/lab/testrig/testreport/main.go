@@ -5,6 +5,9 @@
 // its verbose output has the skips, so testreport reads that as JSON and leaves out the rest. If
 // OUTBOX_TEST_NO_SKIPS is set, a top-level test that is skipped fails the run.
 //
+// gotestsum cannot take its place. It counts the tests of other tiers as skipped, and it drops what
+// a failing package has written to stderr if test2json attributes that to a passing test.
+//
 // Usage:
 //
 //	testreport [-tier default,slow] [-in '. ./poller/...'] [-except .] [-v] [-- flags of go test]
