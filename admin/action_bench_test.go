@@ -117,7 +117,7 @@ func (o bulkOperator) withdraw(state admin.State) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	done, err := admin.Withdraw(o.ctx, o.db, parts, admin.Order{})
+	done, err := admin.Withdraw(o.ctx, o.db, parts, admin.WithdrawOptions{})
 	return done.Parts, err
 }
 

@@ -107,7 +107,7 @@ type Withdrawn struct {
 	Ended int
 }
 
-// WithdrawOptions configures [WithdrawWith].
+// WithdrawOptions configures [Withdraw].
 type WithdrawOptions struct {
 	Order
 	// Everyone also withdraws the events from subscribers that get their type later. By default,
@@ -129,12 +129,7 @@ type WithdrawOptions struct {
 // Withdraw commits in batches, so [Pause] the subscribers first. Even after an error, the result
 // counts the batches that were committed. A handler call that has begun can still succeed, as with
 // [PassUndelivered], and its delivery is then still listed as withdrawn.
-func Withdraw(ctx context.Context, db DB, parts []Part, o Order) (done Withdrawn, err error) {
-	return WithdrawWith(ctx, db, parts, WithdrawOptions{Order: o})
-}
-
-// WithdrawWith is like [Withdraw], with further options.
-func WithdrawWith(ctx context.Context, db DB, parts []Part, o WithdrawOptions) (done Withdrawn, err error) {
+func Withdraw(ctx context.Context, db DB, parts []Part, o WithdrawOptions) (done Withdrawn, err error) {
 	defer wrapError(&err, "pass")
 	done.Action = once.ActionID(ctx)
 	batches, err := batchesByAggregate(ctx, db, parts)

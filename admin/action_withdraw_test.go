@@ -172,7 +172,7 @@ func TestWithdrawBesideAWorker(t *testing.T) {
 // withdraw checks that exactly one of parts becomes a dead letter.
 func withdraw(t *testing.T, db admin.DB, parts ...admin.Part) {
 	t.Helper()
-	done, err := admin.Withdraw(t.Context(), db, parts, admin.Order{})
+	done, err := admin.Withdraw(t.Context(), db, parts, admin.WithdrawOptions{})
 	if err != nil || done.Parts != 1 {
 		t.Errorf("withdrew %d of %v, want 1: %v", done.Parts, parts, err)
 	}

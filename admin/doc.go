@@ -53,7 +53,7 @@
 // [Look] returns an [Overview]: a [Verdict], the backlog, the status of each subscriber, and each
 // [Problem] with its remedies. Counting stops at a limit, so a [Number] can be a lower bound.
 //
-// For narrower questions, [CountBacklog] returns the figures for metrics, [FindWorkers] lists the
+// For narrower questions, [CountGroupBacklog] returns the figures for metrics, [FindWorkers] lists the
 // connected workers, [FailuresByError] groups a subscriber's failures, and [Catalogue] lists the
 // event types.
 //
@@ -70,7 +70,7 @@
 // # Subscribers and groups
 //
 // [Pause] and [Resume] stop and restart delivery to one subscriber, and [Replay] sends it past
-// events. [Groups] and [SubscribedTypes] show what is registered, and [UnseenTypes] finds
+// events. [SubscribedTypes] shows what is registered, and [UnseenTypes] finds
 // subscriptions that may be misspelt.
 //
 // The database remembers subscribers and groups by name. To rename a subscriber, declare its old

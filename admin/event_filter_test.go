@@ -206,10 +206,6 @@ func TestOneTruth(t *testing.T) {
 		}
 	}
 
-	if b, err := countBacklog(t, db); err != nil || b.Pending != o.Pending+o.Held ||
-		b.Retrying != o.Retrying || b.Dead != o.Dead {
-		t.Errorf("got %+v, error %v", b, err)
-	}
 	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		b, err := admin.CountGroupBacklog(t.Context(), tx, "ship")
 		if s := o.Groups[1].Subscribers[0]; b.Pending != s.Waiting || b.Retrying != s.Failing ||

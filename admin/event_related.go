@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -194,33 +193,4 @@ func candidatesFor(ctx context.Context, q *eventsdb.Queries, text string) ([]agg
 		}
 	}
 	return slices.Compact(all), nil
-}
-
-// AddBehind extends the LackedBy of each event with the subscribers that must first receive an
-// earlier event of the aggregate. Use it on the result of [List], which omits the deliveries that
-// do not match its filter. It modifies events in place.
-func AddBehind(ctx context.Context, db DB, events []Event) (err error) {
-	defer wrapError(&err, "find blocked subscribers")
-	byID := make(map[int64]*Event)
-	for i := range events {
-		byID[events[i].ID] = &events[i]
-	}
-
-	current, err := Read(ctx, db, slices.Collect(maps.Keys(byID)))
-	if err != nil {
-		return err
-	}
-	for _, fresh := range current {
-		e := byID[fresh.ID]
-		for _, l := range fresh.LackedBy {
-			sameSubscriber := func(listed Lack) bool { return listed.Subscriber == l.Subscriber }
-			if l.Behind != 0 && !slices.ContainsFunc(e.LackedBy, sameSubscriber) {
-				e.LackedBy = append(e.LackedBy, l)
-			}
-		}
-		if e.State == Published {
-			e.State = fresh.State
-		}
-	}
-	return nil
 }

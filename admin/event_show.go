@@ -68,7 +68,7 @@ type Failure struct {
 	Stack string `json:"stack,omitempty"`
 }
 
-// CountAtMost is the limit at which [Show] and [CountBacklog] stop counting events.
+// CountAtMost is the limit at which [Show] and the metrics stop counting events.
 const CountAtMost = 100_000
 
 // ErrNotFound is returned by [Show] and [Locate] if nothing has the given id.

@@ -2,7 +2,6 @@ package admin_test
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -82,40 +81,5 @@ func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 	}
 	if d.State != admin.Held || len(d.LackedBy) != 2 || d.LackedBy[0].Behind != second || d.LackedBy[1].Behind != first {
 		t.Errorf("unexpected detail: %+v", d)
-	}
-}
-
-func TestAddBehind(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	blocker := addEvent(t, db, 1, isPublished)
-	blocked := addEvent(t, db, 1, isPublished)
-	unrelated := addEvent(t, db, 2, isPublished)
-	addOwedRow(t, db, blocker, "mail", owedRetrying)
-	addOwedRow(t, db, blocked, "crm", owedDead)
-	addOwedRow(t, db, unrelated, "crm", owedDead)
-
-	list, err := admin.List(t.Context(), db.Pool, admin.Filter{State: admin.Dead, Subscriber: "crm"}, admin.Page{Limit: 10})
-	if err != nil || len(list.Events) != 2 || len(list.Events[0].LackedBy) != 1 {
-		t.Fatalf("%+v, %v", list, err)
-	}
-	archived := admin.Event{ID: 4711, State: admin.Published}
-	held := admin.Event{ID: addEvent(t, db, 1, isPublished), State: admin.Published}
-	events := append(list.Events, archived, held)
-
-	for range 2 { // The second call must add nothing.
-		if err := admin.AddBehind(t.Context(), db.Pool, events); err != nil {
-			t.Fatal(err)
-		}
-		behind := fmt.Sprint("mail:", blocker)
-		for i, want := range []string{"dead crm:0 " + behind, "dead crm:0", "published", "held " + behind} {
-			got := string(events[i].State)
-			for _, l := range events[i].LackedBy {
-				got += fmt.Sprintf(" %s:%d", l.Subscriber, l.Behind)
-			}
-			if got != want {
-				t.Errorf("event %d is %q, want %q", events[i].ID, got, want)
-			}
-		}
 	}
 }

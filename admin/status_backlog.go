@@ -77,20 +77,10 @@ type GroupPresence struct {
 	BetweenRuns bool
 }
 
-// CountBacklog counts the undelivered events of all groups. Use a REPEATABLE READ transaction, so
-// that an event whose state changes meanwhile is counted exactly once.
-func CountBacklog(ctx context.Context, tx pgx.Tx) (b Backlog, err error) {
-	return countBacklog(ctx, tx, nil)
-}
-
-// CountGroupBacklog is like [CountBacklog], but counts only for the subscribers of one group. The
-// empty name selects the unnamed group.
-func CountGroupBacklog(ctx context.Context, tx pgx.Tx, group string) (Backlog, error) {
-	return countBacklog(ctx, tx, &group)
-}
-
-// countBacklog counts for one group, or for all groups if group is nil.
-func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err error) {
+// CountGroupBacklog counts the undelivered events of one group's subscribers. The empty name selects
+// the unnamed group. Use a REPEATABLE READ transaction, so that an event whose state changes
+// meanwhile is counted exactly once.
+func CountGroupBacklog(ctx context.Context, tx pgx.Tx, group string) (b Backlog, err error) {
 	defer wrapError(&err, "count the backlog")
 	r, err := states.ReadRoster(ctx, transaction.Queries(tx))
 	if err != nil {
@@ -120,9 +110,7 @@ func countBacklog(ctx context.Context, tx pgx.Tx, group *string) (b Backlog, err
 		b.Groups = append(b.Groups, GroupPresence{g.Name, g.Partitions(), len(g.Differing), g.BetweenRuns})
 	}
 
-	if group != nil {
-		r = r.ForGroup(*group)
-	}
+	r = r.ForGroup(group)
 	for _, m := range r.MembersWhere((*states.Member).IsFormer) {
 		// A subscriber that has left the unnamed group delays neither published_at nor the archive.
 		// Treat it as unregistered, so that only its retries, dead letters and replays are counted.

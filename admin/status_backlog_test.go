@@ -10,11 +10,11 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
-// countBacklog calls [admin.CountBacklog] in a new transaction.
+// countBacklog counts the unnamed group's backlog in a new transaction.
 func countBacklog(t *testing.T, db *pgtest.DB) (b admin.Backlog, err error) {
 	t.Helper()
 	err = pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
-		b, err = admin.CountBacklog(t.Context(), tx)
+		b, err = admin.CountGroupBacklog(t.Context(), tx, "")
 		return err
 	})
 	return b, err

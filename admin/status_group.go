@@ -44,16 +44,6 @@ type Group struct {
 	workersUnknown   bool // the server is a PostgreSQL standby, which cannot see workers
 }
 
-// Groups returns the status of each group, sorted by name. It includes the unnamed group if that
-// has a subscriber or a worker. Counts are bounded as in [Look].
-func Groups(ctx context.Context, db DB) ([]Group, error) {
-	o, err := Look(ctx, db)
-	if err != nil {
-		return nil, err
-	}
-	return o.Groups, nil
-}
-
 // readGroups returns the groups with their workers, but without event counts.
 func readGroups(ctx context.Context, r *states.Roster, now time.Time) ([]Group, Workers, error) {
 	groups, all, err := findWorkers(ctx, r.Queries)

@@ -221,9 +221,8 @@ func TestBesideALongBacklog(t *testing.T) {
 	if err != nil || l.Next == nil || *l.Next != admin.LookAtMost {
 		t.Errorf("a search without a match: %+v, %v", l, err)
 	}
-	groups, err := admin.Groups(t.Context(), db.Pool)
-	if err != nil || len(groups) != 2 || groups[1].Name != "ship" || !groups[1].Stamps {
-		t.Errorf("%d groups, %v", len(groups), err)
+	if groups := readOverview(t, db).Groups; len(groups) != 2 || groups[1].Name != "ship" || !groups[1].Stamps {
+		t.Errorf("%d groups", len(groups))
 	}
 }
 

@@ -28,12 +28,6 @@ type Awaited struct {
 	Dropped    bool      // whether the subscriber has had all of these types in an earlier version
 }
 
-// ForgetStandby ends the wait for all of a group's [Awaited] subscriptions, as [ForgetAwaited] does
-// for some of them.
-func ForgetStandby(ctx context.Context, db DB, group string) (ended []Awaited, err error) {
-	return ForgetAwaited(ctx, db, group, "", nil)
-}
-
 // ForgetAwaited ends the wait for [Awaited] subscriptions, and returns them. Use it after
 // abandoning a canary, or after dropping a type for good. The empty group is the unnamed one.
 //

@@ -13,7 +13,7 @@ func (s *site) addWithdrawn(t *testing.T) {
 	s.add(t, "Paid", "published_at = now()")
 	s.add(t, "Paid", dead)
 	parts := []admin.Part{{Event: s.add(t, "Wrong", ""), Subscriber: "mail"}, {Event: s.add(t, "Wrong", ""), Subscriber: "mail"}}
-	if _, err := admin.Withdraw(t.Context(), s.db.Pool, parts, admin.Order{By: "bo"}); err != nil {
+	if _, err := admin.Withdraw(t.Context(), s.db.Pool, parts, admin.WithdrawOptions{Order: admin.Order{By: "bo"}}); err != nil {
 		t.Fatal(err)
 	}
 }

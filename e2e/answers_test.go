@@ -156,7 +156,7 @@ func TestAnswersAcrossDeploys(t *testing.T) {
 			p.emit("Paid")
 			run("mail=Placed")
 			p.answers(mail, "D-DDxDo")
-			_, err := admin.ForgetStandby(t.Context(), p.db.Pool, c.group)
+			_, err := admin.ForgetAwaited(t.Context(), p.db.Pool, c.group, "", nil)
 			p.must(err)
 
 			run("mail=P*")

@@ -57,7 +57,7 @@ func TestDeliberateDropPagesNobody(t *testing.T) {
 			p.db.Exec(t, "DELETE FROM events.outbox")
 			p.rows(3, "true")
 
-			_, err = admin.ForgetStandby(t.Context(), p.db.Pool, group)
+			_, err = admin.ForgetAwaited(t.Context(), p.db.Pool, group, "", nil)
 			p.must(err)
 			p.db.Exec(t, "DELETE FROM events.outbox WHERE id = 1")
 			p.rows(2, "true")

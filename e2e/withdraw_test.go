@@ -224,7 +224,7 @@ func (s *withdrawScene) withdraw(f admin.Filter, want int) (action uuid.UUID) {
 	s.t.Helper()
 	parts, err := admin.FindUndelivered(s.t.Context(), s.db.Pool, f)
 	s.must(err)
-	done, err := admin.Withdraw(s.t.Context(), s.db.Pool, parts, admin.Order{})
+	done, err := admin.Withdraw(s.t.Context(), s.db.Pool, parts, admin.WithdrawOptions{})
 	if err != nil || len(parts) != want || done.Parts != want {
 		s.t.Fatalf("found %d and withdrew %d, want %d: %v", len(parts), done.Parts, want, err)
 	}

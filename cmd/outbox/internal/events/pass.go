@@ -167,5 +167,5 @@ func withdrawWithProgress(ctx context.Context, app *cli.App, conn *pgx.Conn, s *
 			fmt.Fprintf(app.Stderr, "%sstopped %d %% of %s", screen.ClearLine, 100*examined/all, screen.Count(all, "event"))
 		}
 	}
-	return admin.WithdrawWith(ctx, conn, s.parts, options)
+	return admin.Withdraw(ctx, conn, s.parts, options)
 }

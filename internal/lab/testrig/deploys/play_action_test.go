@@ -107,7 +107,7 @@ func (p *player) stop(f admin.Filter) ([]admin.Part, admin.Withdrawn, error) {
 		return nil, admin.Withdrawn{}, refused(err)
 	}
 	parts = slices.DeleteFunc(parts, ofRelay)
-	done, err := admin.Withdraw(p.ctx, p.db.Pool, parts, byOperator)
+	done, err := admin.Withdraw(p.ctx, p.db.Pool, parts, admin.WithdrawOptions{Order: byOperator})
 	return parts, done, refused(err)
 }
 

@@ -101,7 +101,7 @@ func (p *player) forgetStandby() error {
 		return nil
 	}
 	p.model.forgetStandby()
-	_, err := admin.ForgetStandby(p.ctx, p.db.Pool, p.config.Group)
+	_, err := admin.ForgetAwaited(p.ctx, p.db.Pool, p.config.Group, "", nil)
 	return refused(err)
 }
 
