@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
@@ -57,7 +58,7 @@ type Action struct {
 
 // record writes the audit record of an action. q must be the transaction that makes the change, so
 // that both are committed together. Call it after the change, with the id from [once.ActionID].
-func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []Part) error {
+func (o Order) record(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []states.Part) error {
 	if err := once.Claim(ctx, q); err != nil {
 		return err
 	}
@@ -97,7 +98,7 @@ func (d *Detail) GivenUp(subscribers ...string) bool {
 }
 
 // recordIfAny is like [Order.record], but records nothing for no parts.
-func (o Order) recordIfAny(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []Part) error {
+func (o Order) recordIfAny(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, verb Verb, parts []states.Part) error {
 	if len(parts) == 0 {
 		return nil
 	}
@@ -112,10 +113,10 @@ func (o Order) applyInBatches(
 	action uuid.UUID,
 	verb Verb,
 	batches []partBatch,
-	change func(*eventsdb.Queries, partBatch) ([]Part, error),
+	change func(*eventsdb.Queries, partBatch) ([]states.Part, error),
 ) (n int, err error) {
 	for _, p := range batches {
-		var changed []Part
+		var changed []states.Part
 		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
 			changed, err = change(q, p)
 			if err != nil {

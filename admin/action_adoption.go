@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -44,7 +45,7 @@ func afterUnnamedForgotten(ctx context.Context, q *eventsdb.Queries, wasPoller b
 // subscriber.
 func handOverFailures(
 	ctx context.Context, q *eventsdb.Queries, failed []int64,
-) (forUnnamed []int64, forNamed []Part, unclaimed int, err error) {
+) (forUnnamed []int64, forNamed []states.Part, unclaimed int, err error) {
 	released, err := q.ReleaseWithheld(ctx, failed)
 	if err != nil {
 		return nil, nil, 0, err
@@ -55,7 +56,7 @@ func handOverFailures(
 	}
 
 	for _, r := range released {
-		forNamed = append(forNamed, Part{r.ID, r.Name})
+		forNamed = append(forNamed, states.Part{Event: r.ID, Subscriber: r.Name})
 	}
 	n, err := q.EndRowFailures(ctx, failed)
 	return nil, forNamed, int(n), err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -17,7 +18,7 @@ const batchSize = 500
 type partBatch = eventsdb.RedriveOwedParams
 
 // batchOf converts parts. The arrays are never nil, because a nil slice would be sent as SQL NULL.
-func batchOf(parts []Part) partBatch {
+func batchOf(parts []states.Part) partBatch {
 	p := partBatch{Ids: []int64{}, Subscribers: []string{}}
 	for _, part := range parts {
 		p.Ids = append(p.Ids, part.Event)
@@ -27,7 +28,7 @@ func batchOf(parts []Part) partBatch {
 }
 
 // batchesByID deduplicates parts, and splits them into batches in the order of their ids.
-func batchesByID(parts []Part) []partBatch { return splitIntoBatches(sortedParts(parts)) }
+func batchesByID(parts []states.Part) []partBatch { return splitIntoBatches(states.SortedParts(parts)) }
 
 // groupingSize is how many parts [batchesByAggregate] looks up in one statement.
 const groupingSize = 100_000
@@ -37,14 +38,14 @@ const groupingSize = 100_000
 //
 // Some actions scan the other events of each aggregate in a batch. In the order of ids, they would
 // scan every aggregate again in every batch.
-func batchesByAggregate(ctx context.Context, db DB, parts []Part) ([]partBatch, error) {
-	parts = sortedParts(parts)
+func batchesByAggregate(ctx context.Context, db DB, parts []states.Part) ([]partBatch, error) {
+	parts = states.SortedParts(parts)
 	if len(parts) <= batchSize {
 		return splitIntoBatches(parts), nil
 	}
 
 	for group := range slices.Chunk(parts, groupingSize) {
-		rows, err := transaction.Queries(db).FirstOfAggregates(ctx, eventIDs(group))
+		rows, err := transaction.Queries(db).FirstOfAggregates(ctx, states.EventIDs(group))
 		if err != nil {
 			return nil, err
 		}
@@ -52,20 +53,15 @@ func batchesByAggregate(ctx context.Context, db DB, parts []Part) ([]partBatch, 
 		for _, row := range rows {
 			firstOf[row.ID] = row.FirstID
 		}
-		slices.SortStableFunc(group, func(a, b Part) int { return cmp.Compare(firstOf[a.Event], firstOf[b.Event]) })
+		slices.SortStableFunc(group, func(a, b states.Part) int { return cmp.Compare(firstOf[a.Event], firstOf[b.Event]) })
 	}
 	return splitIntoBatches(parts), nil
 }
 
 // splitIntoBatches splits parts in the given order, and sorts each batch.
-func splitIntoBatches(parts []Part) (batches []partBatch) {
+func splitIntoBatches(parts []states.Part) (batches []partBatch) {
 	for batch := range slices.Chunk(parts, batchSize) {
-		batches = append(batches, batchOf(sortedParts(batch)))
+		batches = append(batches, batchOf(states.SortedParts(batch)))
 	}
 	return batches
-}
-
-// sortedParts returns a sorted copy of parts, without duplicates.
-func sortedParts(parts []Part) []Part {
-	return slices.Compact(slices.SortedFunc(slices.Values(parts), compareParts))
 }

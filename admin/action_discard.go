@@ -7,14 +7,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// CopyFunc saves events before [Discard] or [Archive] deletes them. [CopyTable], [CopyLines] and
-// [File.Copy] are ready-made implementations.
+// CopyFunc saves events before [Discard] or [Archive] deletes them. [CopyTable] and [CopyLines]
+// are ready-made implementations.
 //
 // It runs inside the deleting transaction tx, while the events are locked. If it returns an error,
 // the batch is not deleted. Writes through tx are committed together with the deletion. Copies
@@ -35,8 +36,8 @@ func copyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) erro
 }
 
 // Discard copies dead letters with save, and then deletes them. It skips deliveries that are no
-// longer dead letters. Each [Part] identifies one delivery: use [Find] or [Choose] to get them.
-// save must not be nil.
+// longer dead letters. Each [states.Part] identifies one delivery: use [Find] or [Choose] to get
+// them. save must not be nil.
 //
 // If a dead letter belongs to one of several subscribers, only that subscriber's delivery is
 // deleted. The whole event is copied, but it stays in the outbox. An event also stays while a named
@@ -44,7 +45,7 @@ func copyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) erro
 //
 // Discard commits in batches. Even after an error, it returns the number of parts that were
 // deleted.
-func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (discarded int, err error) {
+func Discard(ctx context.Context, db DB, parts []states.Part, save CopyFunc, o Order) (discarded int, err error) {
 	defer wrapError(&err, "discard")
 	if save == nil {
 		return 0, errors.New("a CopyFunc is required")
@@ -52,7 +53,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 
 	action := once.ActionID(ctx)
 	for _, p := range batchesByID(parts) {
-		var deleted []Part
+		var deleted []states.Part
 		err := transaction.WithLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
 			deleted, err = discardBatch(ctx, db, tx, p, save)
 			if err != nil || len(deleted) == 0 {
@@ -71,7 +72,7 @@ func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (
 // discardBatch locks, copies and deletes the dead letters in p, and returns their parts.
 func discardBatch(
 	ctx context.Context, db DB, tx pgx.Tx, p partBatch, save CopyFunc,
-) (deleted []Part, err error) {
+) (deleted []states.Part, err error) {
 	q := transaction.Queries(tx)
 
 	// A dead letter is stored in events.outbox, or for a single subscriber in events.outbox_owed.
@@ -86,16 +87,16 @@ func discardBatch(
 	}
 
 	for _, id := range dead {
-		deleted = append(deleted, Part{Event: id})
+		deleted = append(deleted, states.Part{Event: id})
 	}
 	for _, o := range owed {
-		deleted = append(deleted, Part{o.OutboxID, o.Subscriber})
+		deleted = append(deleted, states.Part{Event: o.OutboxID, Subscriber: o.Subscriber})
 	}
 	if len(deleted) == 0 {
 		return nil, nil
 	}
 
-	if err := copyEvents(ctx, tx, save, eventIDs(deleted)); err != nil {
+	if err := copyEvents(ctx, tx, save, states.EventIDs(deleted)); err != nil {
 		return nil, err
 	}
 	if err := transaction.SetIdleTimeout(ctx, db, q); err != nil {
@@ -112,16 +113,16 @@ func discardBatch(
 }
 
 // keepOutOfReplays makes the running replays skip the given dead letters even after their deletion.
-func keepOutOfReplays(ctx context.Context, q *eventsdb.Queries, dead []Part) error {
+func keepOutOfReplays(ctx context.Context, q *eventsdb.Queries, dead []states.Part) error {
 	replaying, err := q.ReplayingSubscribers(ctx)
 	if err != nil {
 		return err
 	}
-	var reached []Part
+	var reached []states.Part
 	for _, s := range replaying {
 		for _, part := range dead {
 			if part.Subscriber == s.Name || part.Subscriber == "" && s.GroupName == "" {
-				reached = append(reached, Part{part.Event, s.Name})
+				reached = append(reached, states.Part{Event: part.Event, Subscriber: s.Name})
 			}
 		}
 	}

@@ -30,7 +30,7 @@ type Progress struct {
 	// Left counts the deliveries that have no result yet.
 	Left int64 `json:"left"`
 	// FailedEvents holds up to five of the events that failed again.
-	FailedEvents []Event `json:"failed_events"`
+	FailedEvents []states.Event `json:"failed_events"`
 	// Stopped is the part of Gone that an operator has passed, withdrawn, discarded or ended, or
 	// whose subscriber was forgotten.
 	Stopped int64 `json:"stopped,omitempty"`
@@ -109,7 +109,7 @@ func addHolders(ctx context.Context, q *eventsdb.Queries, p *eventsdb.ActionProg
 // PartsOfAction returns the deliveries that an action has changed, whatever their state is now, or
 // [ErrNoAction]. They name the subscribers that have them today, after any rename or move. A
 // subscriber that is not registered is left out, unless it has a dead letter.
-func PartsOfAction(ctx context.Context, db DB, action uuid.UUID) (parts []Part, err error) {
+func PartsOfAction(ctx context.Context, db DB, action uuid.UUID) (parts []states.Part, err error) {
 	defer wrapError(&err, "read action "+action.String())
 	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
 		batches, err := q.BatchesOfAction(ctx, action)
@@ -121,7 +121,7 @@ func PartsOfAction(ctx context.Context, db DB, action uuid.UUID) (parts []Part, 
 		}
 		for _, batch := range batches {
 			for i, subscriber := range batch.Subscribers {
-				parts = append(parts, Part{batch.OutboxIds[i], subscriber})
+				parts = append(parts, states.Part{Event: batch.OutboxIds[i], Subscriber: subscriber})
 			}
 		}
 		parts, err = todaysParts(ctx, q, action, batches[0].DoneAt.Time, parts)
@@ -131,18 +131,18 @@ func PartsOfAction(ctx context.Context, db DB, action uuid.UUID) (parts []Part, 
 }
 
 // todaysParts follows the parts that an action has recorded at the given time to their subscribers.
-func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at time.Time, recorded []Part) ([]Part, error) {
+func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at time.Time, recorded []states.Part) ([]states.Part, error) {
 	log := reasons.NewLog(q)
 	history, err := log.History(ctx)
 	if err != nil {
 		return nil, err
 	}
 	subscribers := history.Subscribers()
-	allRegistered := !slices.ContainsFunc(recorded, func(p Part) bool { return !slices.Contains(subscribers, p.Subscriber) })
+	allRegistered := !slices.ContainsFunc(recorded, func(p states.Part) bool { return !slices.Contains(subscribers, p.Subscriber) })
 	if history.IsEmpty() || allRegistered && !history.ChangedSince(at) {
 		return recorded, nil
 	}
-	ids := eventIDs(recorded)
+	ids := states.EventIDs(recorded)
 	withdrawals, err := log.Withdrawals(ctx, ids)
 	if err != nil {
 		return nil, err
@@ -153,7 +153,7 @@ func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at 
 	}
 
 	// A withdrawal can also bind subscribers that it does not name.
-	var parts []Part
+	var parts []states.Part
 	byID := make(map[int64]eventsdb.StoppedEventsRow)
 	bound := make(map[int64]bool)
 	subscribers = append(subscribers, "")
@@ -162,7 +162,7 @@ func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at 
 		for _, name := range subscribers {
 			w := withdrawals.Of(e.ID, name)
 			if w != nil && w.Action == action && (name != "" || !w.Discarded) {
-				parts = append(parts, Part{e.ID, name})
+				parts = append(parts, states.Part{Event: e.ID, Subscriber: name})
 				bound[e.ID] = true
 			}
 		}
@@ -175,11 +175,11 @@ func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at 
 			holdersOf[entry] = history.Holders(entry)
 		}
 		for _, name := range holdersOf[entry] {
-			parts = append(parts, Part{p.Event, name})
+			parts = append(parts, states.Part{Event: p.Event, Subscriber: name})
 		}
 		if p.Subscriber == "" && !bound[p.Event] || slices.Contains(byID[p.Event].DeadFor, p.Subscriber) && len(holdersOf[entry]) == 0 {
 			parts = append(parts, p)
 		}
 	}
-	return sortedParts(parts), nil
+	return states.SortedParts(parts), nil
 }

@@ -16,24 +16,24 @@ import (
 
 // Pass turns retrying deliveries into dead letters, so that the later events of their aggregates
 // can follow once running handler calls return. It skips deliveries in any other state, and returns
-// the number of new dead letters. Each [Part] identifies one delivery: use [Find] or [Choose] to
-// get them.
+// the number of new dead letters. Each [states.Part] identifies one delivery: use [Find] or
+// [Choose] to get them.
 //
 // Pass gives up ordering: if such a dead letter is retried, it arrives after the events that
 // overtook it.
-func Pass(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
+func Pass(ctx context.Context, db DB, parts []states.Part, o Order) (passed int, err error) {
 	defer wrapError(&err, "pass")
 	return o.pass(ctx, db, parts, false)
 }
 
 // pass makes dead letters of the retrying parts, and of the waiting ones too if alsoWaiting is set.
 // It returns the number of new dead letters.
-func (o Order) pass(ctx context.Context, db DB, parts []Part, alsoWaiting bool) (int, error) {
+func (o Order) pass(ctx context.Context, db DB, parts []states.Part, alsoWaiting bool) (int, error) {
 	batches, err := batchesByAggregate(ctx, db, parts)
 	if err != nil {
 		return 0, err
 	}
-	return o.applyInBatches(ctx, db, once.ActionID(ctx), VerbPass, batches, func(q *eventsdb.Queries, p partBatch) ([]Part, error) {
+	return o.applyInBatches(ctx, db, once.ActionID(ctx), VerbPass, batches, func(q *eventsdb.Queries, p partBatch) ([]states.Part, error) {
 		if err := lockToPass(ctx, q, p); err != nil {
 			return nil, err
 		}
@@ -62,7 +62,7 @@ func (o Order) pass(ctx context.Context, db DB, parts []Part, alsoWaiting bool) 
 // begun is not interrupted, and its aggregate waits until it returns or the worker restarts. Its
 // outcome leaves the dead letter in place. The exception is the unnamed group's only subscriber,
 // whose late success counts as the event's first delivery.
-func PassUndelivered(ctx context.Context, db DB, parts []Part, o Order) (passed int, err error) {
+func PassUndelivered(ctx context.Context, db DB, parts []states.Part, o Order) (passed int, err error) {
 	defer wrapError(&err, "pass")
 	return o.pass(ctx, db, parts, true)
 }
@@ -75,8 +75,8 @@ var ErrSeveralSubscribers = errors.New("name one subscriber")
 //
 // It returns [ErrSeveralSubscribers] if that choice is ambiguous, and a [*StateError] if an event
 // is missing, delivered or dead.
-func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber string) (parts []Part, err error) {
-	stateErr := &StateError{State: "waiting or retrying", Subscriber: subscriber, Other: make(map[int64]State)}
+func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber string) (parts []states.Part, err error) {
+	stateErr := &StateError{State: "waiting or retrying", Subscriber: subscriber, Other: make(map[int64]states.State)}
 	exists := make(map[int64]bool)
 	var ambiguous error
 	err = states.WithRoster(ctx, db, func(r *states.Roster) error {
@@ -94,11 +94,11 @@ func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber strin
 			}
 			switch {
 			case len(retrying) > 0:
-				parts = append(parts, partsOf(s.ID, retrying)...)
+				parts = append(parts, states.PartsOf(s.ID, retrying)...)
 			case len(waiting) == 0:
-				stateErr.Other[s.ID] = State(s.State)
+				stateErr.Other[s.ID] = s.State
 			case len(deliveries) == 1: // Dead letters count, so that a repeated call hits nobody else.
-				parts = append(parts, Part{s.ID, waiting[0]})
+				parts = append(parts, states.Part{Event: s.ID, Subscriber: waiting[0]})
 			default:
 				ambiguous = fmt.Errorf("event %d waits for %s: %w", s.ID, words.Clean(strings.Join(waiting, ", ")), ErrSeveralSubscribers)
 			}
@@ -118,7 +118,7 @@ func ChooseUndelivered(ctx context.Context, db DB, ids []int64, subscriber strin
 
 // passOutstanding turns the waiting and the retrying deliveries in p into dead letters, and returns
 // them. byID has the states of their events.
-func passOutstanding(ctx context.Context, r *states.Roster, p partBatch, byID map[int64]*states.Derived) ([]Part, error) {
+func passOutstanding(ctx context.Context, r *states.Roster, p partBatch, byID map[int64]*states.Derived) ([]states.Part, error) {
 	// The waiting ones come first, so that passRetrying does not make them due.
 	passed, err := passWaiting(ctx, r, p, byID)
 	if err != nil {
@@ -129,7 +129,7 @@ func passOutstanding(ctx context.Context, r *states.Roster, p partBatch, byID ma
 
 // passRetrying turns the retrying deliveries in p into dead letters, and returns them together with
 // passed, the result of [passWaiting].
-func passRetrying(ctx context.Context, q *eventsdb.Queries, p partBatch, passed []Part) ([]Part, error) {
+func passRetrying(ctx context.Context, q *eventsdb.Queries, p partBatch, passed []states.Part) ([]states.Part, error) {
 	whole := wholeEventIDs(p)
 	for _, part := range passed {
 		if part.Subscriber == "" {
@@ -141,18 +141,18 @@ func passRetrying(ctx context.Context, q *eventsdb.Queries, p partBatch, passed 
 		return nil, err
 	}
 	for _, id := range deadIDs {
-		passed = append(passed, Part{Event: id})
+		passed = append(passed, states.Part{Event: id})
 	}
 	owed, err := q.PassOwed(ctx, eventsdb.PassOwedParams(p))
 	for _, o := range owed {
-		passed = append(passed, Part{o.OutboxID, o.Subscriber})
+		passed = append(passed, states.Part{Event: o.OutboxID, Subscriber: o.Subscriber})
 	}
 	if err != nil || len(passed) == 0 {
 		return nil, err
 	}
 
 	// As after an erasure, workers must read their queued events again.
-	passed = sortedParts(passed)
+	passed = states.SortedParts(passed)
 	return passed, q.AnnouncePass(ctx, batchOf(passed).Subscribers)
 }
 
@@ -184,11 +184,11 @@ func lockOnward(ctx context.Context, q *eventsdb.Queries, p partBatch) error {
 }
 
 // passWaiting stores a failure for each waiting delivery in p, where its worker would store it.
-func passWaiting(ctx context.Context, r *states.Roster, p partBatch, byID map[int64]*states.Derived) (passed []Part, err error) {
+func passWaiting(ctx context.Context, r *states.Roster, p partBatch, byID map[int64]*states.Derived) (passed []states.Part, err error) {
 	q := r.Queries
 	lone := r.LoneSubscriber()
 	var inRow []int64
-	var marked, unmarked []Part
+	var marked, unmarked []states.Part
 	for i, name := range p.Subscribers {
 		s := byID[p.Ids[i]]
 		// The lone subscriber's retries count too, because passing one event makes the next one due.
@@ -198,11 +198,11 @@ func passWaiting(ctx context.Context, r *states.Roster, p partBatch, byID map[in
 		switch {
 		case s == nil || name == "" || !slices.ContainsFunc(s.OutstandingFor(name), waits):
 		case !slices.Contains(s.UnmarkedBy, name):
-			marked = append(marked, Part{s.ID, name})
+			marked = append(marked, states.Part{Event: s.ID, Subscriber: name})
 		case s.PublishedAt == nil && name == lone:
 			inRow = append(inRow, s.ID)
 		default:
-			unmarked = append(unmarked, Part{s.ID, name})
+			unmarked = append(unmarked, states.Part{Event: s.ID, Subscriber: name})
 		}
 	}
 
@@ -213,7 +213,7 @@ func passWaiting(ctx context.Context, r *states.Roster, p partBatch, byID map[in
 		}
 	}
 	for _, id := range inRow {
-		passed = append(passed, Part{Event: id})
+		passed = append(passed, states.Part{Event: id})
 	}
 	marked, err = passWaitingOwed(ctx, q, marked, false)
 	if err != nil {
@@ -225,7 +225,7 @@ func passWaiting(ctx context.Context, r *states.Roster, p partBatch, byID map[in
 
 // passWaitingOwed stores a failure for each of parts in events.outbox_owed. If they are unmarked,
 // it also marks them, and leaves out those that a worker has marked first.
-func passWaitingOwed(ctx context.Context, q *eventsdb.Queries, parts []Part, unmarked bool) (passed []Part, err error) {
+func passWaitingOwed(ctx context.Context, q *eventsdb.Queries, parts []states.Part, unmarked bool) (passed []states.Part, err error) {
 	if len(parts) == 0 {
 		return nil, nil
 	}
@@ -237,7 +237,7 @@ func passWaitingOwed(ctx context.Context, q *eventsdb.Queries, parts []Part, unm
 	}
 	rows, err := q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{Ids: p.Ids, Subscribers: p.Subscribers, Unmarked: unmarked})
 	for _, row := range rows {
-		passed = append(passed, Part{row.OutboxID, row.Subscriber})
+		passed = append(passed, states.Part{Event: row.OutboxID, Subscriber: row.Subscriber})
 	}
 	return passed, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/operate/aggregate"
 	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
@@ -50,7 +51,7 @@ type Replayed struct {
 // The subscriber's dead letters stay dead, and withdrawn events are skipped: see [SkippedByReplay].
 // An event that is published during the call can arrive before the replayed ones, and is then
 // delivered again after them. A pooled worker can do that for about a second after the call. To end
-// a replay, [Withdraw] its deliveries in the state [InReplay].
+// a replay, [Withdraw] its deliveries in the state [states.InReplay].
 //
 // The search for the events is one transaction, which grows with their number. Replay then commits
 // in batches. Even after an error, the result counts the batches that were committed.
@@ -106,15 +107,15 @@ func ReplayWithProgress(
 	// Write one row per aggregate to events.outbox_owed, for the first event to replay. The worker
 	// continues from there through the aggregate's later events.
 	action := once.ActionID(ctx)
-	withdrawnIn := make(map[aggregate.Ref][]Part)
+	withdrawnIn := make(map[aggregate.Ref][]states.Part)
 	for _, e := range withdrawn {
 		ref := aggregate.Ref{Type: e.AggregateType, ID: e.AggregateID}
-		withdrawnIn[ref] = append(withdrawnIn[ref], Part{e.ID, subscriber})
+		withdrawnIn[ref] = append(withdrawnIn[ref], states.Part{Event: e.ID, Subscriber: subscriber})
 	}
 	for batch := range slices.Chunk(starts, batchSize) {
 		p := eventsdb.ReplayFromParams{Subscriber: subscriber}
 		var events int64
-		var skipped []Part
+		var skipped []states.Part
 		for _, start := range batch {
 			p.AggregateTypes = append(p.AggregateTypes, start.AggregateType)
 			p.AggregateIds = append(p.AggregateIds, start.AggregateID)
@@ -139,7 +140,7 @@ func ReplayWithProgress(
 
 // replayBatch queues the aggregates of p, without the deliveries in skipped.
 func (o ReplayOptions) replayBatch(
-	ctx context.Context, q *eventsdb.Queries, action uuid.UUID, p eventsdb.ReplayFromParams, skipped []Part, isFirst bool,
+	ctx context.Context, q *eventsdb.Queries, action uuid.UUID, p eventsdb.ReplayFromParams, skipped []states.Part, isFirst bool,
 ) error {
 	if isFirst {
 		if err := reasons.NewLog(q).RecordReplayStart(ctx, p.Subscriber); err != nil {
@@ -159,7 +160,7 @@ func (o ReplayOptions) replayBatch(
 }
 
 // expandPast keeps the running replays from queueing the given deliveries.
-func expandPast(ctx context.Context, q *eventsdb.Queries, parts []Part) error {
+func expandPast(ctx context.Context, q *eventsdb.Queries, parts []states.Part) error {
 	if len(parts) == 0 {
 		return nil
 	}
@@ -175,14 +176,14 @@ func expandPast(ctx context.Context, q *eventsdb.Queries, parts []Part) error {
 
 // SkippedByReplay returns the deliveries that a [Replay] since the given time leaves out because
 // they are withdrawn.
-func SkippedByReplay(ctx context.Context, db DB, subscriber string, since time.Time) (skipped map[Part]Withdrawal, err error) {
+func SkippedByReplay(ctx context.Context, db DB, subscriber string, since time.Time) (skipped map[states.Part]reasons.Withdrawal, err error) {
 	defer wrapError(&err, "find withdrawals")
-	skipped = make(map[Part]Withdrawal)
+	skipped = make(map[states.Part]reasons.Withdrawal)
 	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
 		withdrawn, err := withdrawnFrom(ctx, q, subscriber, since)
 		for _, e := range withdrawn {
 			if e.Recent {
-				skipped[Part{e.ID, subscriber}] = e.withdrawal
+				skipped[states.Part{Event: e.ID, Subscriber: subscriber}] = e.withdrawal
 			}
 		}
 		return err
@@ -193,7 +194,7 @@ func SkippedByReplay(ctx context.Context, db DB, subscriber string, since time.T
 // withdrawnEvent is an event of a subscriber's types that is withdrawn from it.
 type withdrawnEvent struct {
 	eventsdb.WantedAmongRow
-	withdrawal Withdrawal
+	withdrawal reasons.Withdrawal
 }
 
 // withdrawnFrom returns all events that are withdrawn from a subscriber. Those from before since
@@ -223,7 +224,7 @@ func withdrawnFrom(ctx context.Context, q *eventsdb.Queries, subscriber string, 
 				w = withdrawals.Of(e.ID, "")
 			}
 			if w != nil {
-				found = append(found, withdrawnEvent{e, Withdrawal(*w)})
+				found = append(found, withdrawnEvent{e, *w})
 			}
 		}
 	}

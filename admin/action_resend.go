@@ -65,12 +65,12 @@ func findHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 
 	// Read the unpublished events first, so that an event that is published meanwhile is not
 	// missed.
-	f.State = Unpublished
+	f.State = states.Unpublished
 	unpublished, err := Find(ctx, db, f)
 	if err != nil {
 		return nil, err
 	}
-	for batch := range slices.Chunk(eventIDs(unpublished), batchSize) {
+	for batch := range slices.Chunk(states.EventIDs(unpublished), batchSize) {
 		receivers, err := transaction.Queries(db).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: batch, Subscriber: subscriber})
 		if err != nil {
 			return nil, fmt.Errorf("find handled events: %w", err)
@@ -80,22 +80,22 @@ func findHandled(ctx context.Context, db DB, f Filter) (ids []int64, err error) 
 		}
 	}
 
-	f.State = Published
+	f.State = states.Published
 	published, err := Find(ctx, db, f)
 	if err != nil {
 		return nil, err
 	}
-	return states.SortedUnique(append(ids, eventIDs(published)...)), nil
+	return states.SortedUnique(append(ids, states.EventIDs(published)...)), nil
 }
 
 // FindReceivers returns the deliveries that [Resend] would queue now, sorted by event id and
 // subscriber. It changes nothing. Show them to the operator, and then pass them to [ResendParts].
-func FindReceivers(ctx context.Context, db DB, ids []int64, subscriber string) (parts []Part, err error) {
+func FindReceivers(ctx context.Context, db DB, ids []int64, subscriber string) (parts []states.Part, err error) {
 	defer wrapError(&err, "find receivers")
 	return findReceivers(ctx, db, ids, subscriber)
 }
 
-func findReceivers(ctx context.Context, db DB, ids []int64, subscriber string) (parts []Part, err error) {
+func findReceivers(ctx context.Context, db DB, ids []int64, subscriber string) (parts []states.Part, err error) {
 	q := transaction.Queries(db)
 	if subscriber != "" {
 		if err := checkSubscriberExists(ctx, q, subscriber); err != nil {
@@ -105,13 +105,13 @@ func findReceivers(ctx context.Context, db DB, ids []int64, subscriber string) (
 	return receiversOf(ctx, q, ids, subscriber)
 }
 
-func receiversOf(ctx context.Context, q *eventsdb.Queries, ids []int64, subscriber string) (parts []Part, err error) {
+func receiversOf(ctx context.Context, q *eventsdb.Queries, ids []int64, subscriber string) (parts []states.Part, err error) {
 	receivers, err := q.ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: states.SortedUnique(ids), Subscriber: subscriber})
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range receivers {
-		parts = append(parts, Part{r.ID, r.Name})
+		parts = append(parts, states.Part{Event: r.ID, Subscriber: r.Name})
 	}
 	return parts, nil
 }
@@ -139,7 +139,7 @@ func Resend(ctx context.Context, db DB, ids []int64, subscriber string, o Order)
 // [FindReceivers]. A subscriber that has handled an event since then does not get it again.
 //
 // It skips a delivery that Resend would skip, and a part that names no subscriber.
-func ResendParts(ctx context.Context, db DB, parts []Part, o Order) (done Resent, err error) {
+func ResendParts(ctx context.Context, db DB, parts []states.Part, o Order) (done Resent, err error) {
 	defer wrapError(&err, "resend")
 	idsOf := make(map[string][]int64)
 	for _, part := range parts {
@@ -148,7 +148,7 @@ func ResendParts(ctx context.Context, db DB, parts []Part, o Order) (done Resent
 		}
 	}
 
-	var handled []Part
+	var handled []states.Part
 	for _, subscriber := range slices.Sorted(maps.Keys(idsOf)) {
 		found, err := findReceivers(ctx, db, idsOf[subscriber], subscriber)
 		if err != nil {
@@ -160,15 +160,15 @@ func ResendParts(ctx context.Context, db DB, parts []Part, o Order) (done Resent
 }
 
 // queueAgain queues deliveries that their subscribers have already handled.
-func queueAgain(ctx context.Context, db DB, parts []Part, o Order) (done Resent, err error) {
+func queueAgain(ctx context.Context, db DB, parts []states.Part, o Order) (done Resent, err error) {
 	if len(parts) == 0 {
 		return done, nil
 	}
 	done.Action = once.ActionID(ctx)
-	resend := func(q *eventsdb.Queries, p partBatch) (sent []Part, err error) {
+	resend := func(q *eventsdb.Queries, p partBatch) (sent []states.Part, err error) {
 		rows, err := q.ResendBatch(ctx, eventsdb.ResendBatchParams(p))
 		for _, r := range rows {
-			sent = append(sent, Part{r.OutboxID, r.Subscriber})
+			sent = append(sent, states.Part{Event: r.OutboxID, Subscriber: r.Subscriber})
 		}
 		return sent, err
 	}

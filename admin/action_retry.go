@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
@@ -39,15 +40,15 @@ type Retried struct {
 const LookAhead = 100
 
 // Retry makes dead letters and retrying deliveries due immediately, in id order within each
-// aggregate, and skips deliveries in any other state. Each [Part] identifies one delivery: use
-// [Find] or [Choose] to get them. The workers deliver asynchronously, and [Follow] reports the
+// aggregate, and skips deliveries in any other state. Each [states.Part] identifies one delivery:
+// use [Find] or [Choose] to get them. The workers deliver asynchronously, and [Follow] reports the
 // progress. A retry does not end a [ReceiverPause].
 //
 // A dead letter gets one attempt, and is dead again if that fails. Meanwhile it blocks the later
 // events of its aggregate.
 //
 // Retry commits in batches. Even after an error, the result counts the batches that were committed.
-func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err error) {
+func Retry(ctx context.Context, db DB, parts []states.Part, o Order) (done Retried, err error) {
 	defer wrapError(&err, "retry")
 	done = Retried{
 		Action:    once.ActionID(ctx),
@@ -77,9 +78,9 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (done Retried, err
 
 // retryResult is the result of retrying one batch.
 type retryResult struct {
-	parts     []Part // the retried deliveries, for the audit record
-	count     int    // like len(parts), but a failure in events.outbox counts only once
-	unclaimed int    // failures in events.outbox whose event type has no subscriber
+	parts     []states.Part // the retried deliveries, for the audit record
+	count     int           // like len(parts), but a failure in events.outbox counts only once
+	unclaimed int           // failures in events.outbox whose event type has no subscriber
 	unserved  int64
 	owed      []eventsdb.RedriveOwedRow
 	overtaken []eventsdb.OvertakersRow
@@ -113,7 +114,7 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 		return r, err
 	}
 	for _, id := range failed {
-		r.parts = append(r.parts, Part{Event: id})
+		r.parts = append(r.parts, states.Part{Event: id})
 	}
 
 	// Find out which of the retried events are blocked, or will arrive out of order.
@@ -126,7 +127,7 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 	}
 	for _, o := range r.owed {
 		if o.Subscriber != "" {
-			r.parts = append(r.parts, Part{o.OutboxID, o.Subscriber})
+			r.parts = append(r.parts, states.Part{Event: o.OutboxID, Subscriber: o.Subscriber})
 			r.count++
 		}
 	}
@@ -149,14 +150,14 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 
 	// An event without a subscriber stays as it is, but the log must show the end of its
 	// withdrawal.
-	var unclaimed []Part
+	var unclaimed []states.Part
 	for _, o := range r.owed {
 		if o.Subscriber == "" {
-			unclaimed = append(unclaimed, Part{Event: o.OutboxID})
+			unclaimed = append(unclaimed, states.Part{Event: o.OutboxID})
 		}
 	}
 	withdrawn, err := withdrawalsAmong(ctx, reasons.NewLog(q), unclaimed)
-	r.parts = append(r.parts, slices.SortedFunc(maps.Keys(withdrawn), compareParts)...)
+	r.parts = append(r.parts, slices.SortedFunc(maps.Keys(withdrawn), states.CompareParts)...)
 	return r, err
 }
 

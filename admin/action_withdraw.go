@@ -20,18 +20,18 @@ import (
 )
 
 // UndeliveredStates lists the states that [FindUndelivered] accepts.
-var UndeliveredStates = []State{Retrying, Pending, Waiting, Held, Unpublished, InReplay}
+var UndeliveredStates = []states.State{states.Retrying, states.Pending, states.Waiting, states.Held, states.Unpublished, states.InReplay}
 
 // FindUndelivered returns the deliveries that match f, for [Withdraw]. They include those that
 // only a later deploy would make: of a dropped type, for a standby or a missing subscriber, and of
-// an event without a subscriber. It returns other dead letters only for [InReplay].
+// an event without a subscriber. It returns other dead letters only for [states.InReplay].
 //
-// f.State must be one of [UndeliveredStates], and applies to each delivery separately. So [Pending]
-// finds an event's pending deliveries even if another subscriber has failed it.
+// f.State must be one of [UndeliveredStates], and applies to each delivery separately. So
+// [states.Pending] finds an event's pending deliveries even if another subscriber has failed it.
 //
 // If ids are given, they replace all conditions of f except State and Subscriber. If one of those
 // events has no matching delivery, the error is a [*StateError].
-func FindUndelivered(ctx context.Context, db DB, f Filter, ids ...int64) (parts []Part, err error) {
+func FindUndelivered(ctx context.Context, db DB, f Filter, ids ...int64) (parts []states.Part, err error) {
 	defer wrapError(&err, "find undelivered events")
 	if len(ids) > 0 {
 		f = Filter{State: f.State, Subscriber: f.Subscriber}
@@ -67,8 +67,8 @@ func (f Filter) validateUndelivered() error {
 }
 
 // chooseUndeliveredIn is [FindUndelivered] for ids.
-func chooseUndeliveredIn(ctx context.Context, db DB, ids []int64, state State, subscriber string) (parts []Part, err error) {
-	stateErr := &StateError{State: state, Subscriber: subscriber, Other: make(map[int64]State)}
+func chooseUndeliveredIn(ctx context.Context, db DB, ids []int64, state states.State, subscriber string) (parts []states.Part, err error) {
+	stateErr := &StateError{State: state, Subscriber: subscriber, Other: make(map[int64]states.State)}
 	unmatched := make(map[int64]bool)
 	for _, id := range ids {
 		unmatched[id] = true
@@ -79,11 +79,11 @@ func chooseUndeliveredIn(ctx context.Context, db DB, ids []int64, state State, s
 			return err
 		}
 		for _, e := range found {
-			parts = append(parts, partsOf(e.ID, e.LackedBy)...)
+			parts = append(parts, states.PartsOf(e.ID, e.LackedBy)...)
 			delete(unmatched, e.ID)
 		}
 		return r.ForEachState(ctx, slices.Collect(maps.Keys(unmatched)), false, func(s *states.Derived) {
-			stateErr.Other[s.ID] = State(s.State)
+			stateErr.Other[s.ID] = s.State
 			delete(unmatched, s.ID)
 		})
 	})
@@ -129,7 +129,7 @@ type WithdrawOptions struct {
 // Withdraw commits in batches, so [Pause] the subscribers first. Even after an error, the result
 // counts the batches that were committed. A handler call that has begun can still succeed, as with
 // [PassUndelivered], and its delivery is then still listed as withdrawn.
-func Withdraw(ctx context.Context, db DB, parts []Part, o WithdrawOptions) (done Withdrawn, err error) {
+func Withdraw(ctx context.Context, db DB, parts []states.Part, o WithdrawOptions) (done Withdrawn, err error) {
 	defer wrapError(&err, "pass")
 	done.Action = once.ActionID(ctx)
 	batches, err := batchesByAggregate(ctx, db, parts)
@@ -139,7 +139,7 @@ func Withdraw(ctx context.Context, db DB, parts []Part, o WithdrawOptions) (done
 
 	examined := 0
 	for _, p := range batches {
-		var withdrawn, ended []Part
+		var withdrawn, ended []states.Part
 		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
 			withdrawn, ended, err = withdrawBatch(ctx, q, p)
 			if err != nil {
@@ -161,7 +161,7 @@ func Withdraw(ctx context.Context, db DB, parts []Part, o WithdrawOptions) (done
 }
 
 // recordBatch logs a batch. done counts the batches before it.
-func (o WithdrawOptions) recordBatch(ctx context.Context, q *eventsdb.Queries, done Withdrawn, withdrawn, ended []Part) error {
+func (o WithdrawOptions) recordBatch(ctx context.Context, q *eventsdb.Queries, done Withdrawn, withdrawn, ended []states.Part) error {
 	if len(withdrawn) > 0 && done.Parts == done.Ended {
 		verb := Verb(reasons.VerbWithdraw)
 		if o.Everyone {
@@ -178,7 +178,7 @@ func (o WithdrawOptions) recordBatch(ctx context.Context, q *eventsdb.Queries, d
 }
 
 // withdrawBatch stops the deliveries in p, each as its reason demands.
-func withdrawBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (withdrawn, ended []Part, err error) {
+func withdrawBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (withdrawn, ended []states.Part, err error) {
 	// A takeover must not turn waiting events into owed rows meanwhile.
 	if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
 		return nil, nil, err
@@ -224,22 +224,22 @@ func withdrawBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (withd
 			return nil, nil, err
 		}
 		for _, row := range stored {
-			withdrawn = append(withdrawn, Part{row.OutboxID, row.Subscriber})
+			withdrawn = append(withdrawn, states.Part{Event: row.OutboxID, Subscriber: row.Subscriber})
 		}
 	}
-	return sortedParts(withdrawn), sorted.requested, endRequests(ctx, q, sorted.requested)
+	return states.SortedParts(withdrawn), sorted.requested, endRequests(ctx, q, sorted.requested)
 }
 
 // sortedByReason holds the deliveries of a batch by the way in which they are stopped.
 type sortedByReason struct {
 	events    map[int64]*states.Derived
-	requested []Part // of a replay or resend
-	idle      []Part // they wait for a deploy
-	dead      []Part // they have failed permanently
-	active    []Part // all others
+	requested []states.Part // of a replay or resend
+	idle      []states.Part // they wait for a deploy
+	dead      []states.Part // they have failed permanently
+	active    []states.Part // all others
 	// unwanted holds the active ones whose error is [roster.Unwanted]. A deploy that adds the type
 	// would revive a dead letter with that error.
-	unwanted map[Part]bool
+	unwanted map[states.Part]bool
 }
 
 func sortByReason(ctx context.Context, r *states.Roster, p partBatch) (sorted sortedByReason, err error) {
@@ -248,30 +248,30 @@ func sortByReason(ctx context.Context, r *states.Roster, p partBatch) (sorted so
 		return sorted, err
 	}
 	sorted.events = make(map[int64]*states.Derived)
-	sorted.unwanted = make(map[Part]bool)
+	sorted.unwanted = make(map[states.Part]bool)
 	var events []states.Event
-	deliveries := make(map[Part]states.Delivery)
+	deliveries := make(map[states.Part]states.Delivery)
 	for _, s := range all {
 		sorted.events[s.ID] = s
 		events = append(events, s.Event)
 		for _, l := range s.LackedBy {
-			deliveries[Part{s.ID, l.Subscriber}] = l
+			deliveries[states.Part{Event: s.ID, Subscriber: l.Subscriber}] = l
 			if l.State == states.Dead {
-				deliveries[Part(l.Part(s.ID))] = l
+				deliveries[l.Part(s.ID)] = l
 			}
 		}
 	}
 	isRequested, err := r.Requested(ctx, events)
 
 	for i, name := range p.Subscribers {
-		part := Part{p.Ids[i], name}
+		part := states.Part{Event: p.Ids[i], Subscriber: name}
 		switch l := deliveries[part]; {
 		case isRequested[states.Part(part)]:
 			sorted.requested = append(sorted.requested, part)
 		case l.Idle:
 			sorted.idle = append(sorted.idle, part)
 		case l.State == states.Dead:
-			sorted.dead = append(sorted.dead, Part(l.Part(part.Event)))
+			sorted.dead = append(sorted.dead, l.Part(part.Event))
 		default:
 			sorted.active = append(sorted.active, part)
 			sorted.unwanted[part] = l.LastError == roster.Unwanted
@@ -281,7 +281,7 @@ func sortByReason(ctx context.Context, r *states.Roster, p partBatch) (sorted so
 }
 
 // endRequests takes deliveries out of their replays and resends.
-func endRequests(ctx context.Context, q *eventsdb.Queries, parts []Part) error {
+func endRequests(ctx context.Context, q *eventsdb.Queries, parts []states.Part) error {
 	if len(parts) == 0 {
 		return nil
 	}

@@ -5,51 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/internal/operate/archivefile"
-	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// linesPerQuery limits how many events, with their payloads, are held in memory at a time.
-const linesPerQuery = 20
-
 // CopyLines returns a [CopyFunc] that writes each event to w as one line of JSON. A line contains
-// every column of the event's row, and its rows in events.outbox_owed. Times are in UTC. To write
-// to a file, use [OpenFile], which is crash-safe.
+// every column of the event's row, and its rows in events.outbox_owed. Times are in UTC.
 func CopyLines(w io.Writer) CopyFunc {
-	return func(ctx context.Context, tx pgx.Tx, ids []int64) error { return writeLines(ctx, w, tx, ids) }
-}
-
-// writeLines implements [CopyLines]. It fails if any event cannot be read, so that no event is
-// deleted without a copy.
-func writeLines(ctx context.Context, w io.Writer, tx pgx.Tx, ids []int64) error {
-	q := transaction.Queries(tx)
-	for batch := range slices.Chunk(ids, linesPerQuery) {
-		lines, err := q.EventLines(ctx, batch)
-		if pgsession.Unsendable(err) {
-			return fmt.Errorf("the server cannot send one of the events %d to %d as text, so copy to a table: %w",
-				batch[0], batch[len(batch)-1], err)
-		}
-		if err != nil {
-			return err
-		}
-		if len(lines) != len(batch) {
-			return fmt.Errorf("%d of %d events can be read", len(lines), len(batch))
-		}
-		for _, line := range lines {
-			if _, err := w.Write(append(line, '\n')); err != nil {
-				return err
-			}
-		}
+	return func(ctx context.Context, tx pgx.Tx, ids []int64) error {
+		return archivefile.WriteLines(ctx, w, tx, ids)
 	}
-	return nil
 }
 
 // Discarded names the table that the schema provides for discarded events. Pass it to [CopyTable].
@@ -115,44 +86,3 @@ func tableError(name string, err error) error {
 	}
 	return fmt.Errorf("table %s: %w", name, err)
 }
-
-// File appends copies of events to a file, in the format of [CopyLines]. The file is compressed
-// with gzip if its name ends in .gz. Open it with [OpenFile], and pass [File.Copy] to [Archive] or
-// [Discard].
-//
-// Each batch is synced to disk before its events are deleted. If a write fails, the incomplete
-// batch is truncated. If the process is killed, the next run moves the incomplete batch to a second
-// file, PATH.torn.
-type File struct {
-	file archivefile.File
-}
-
-// OpenFile opens or creates a file for copies of events. It returns an error if the file contains
-// anything else, is damaged, or is in use by another process. Opening does not modify an existing
-// file.
-func OpenFile(path string) (*File, error) {
-	file, err := archivefile.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	return &File{file: *file}, nil
-}
-
-// CheckFile returns the error that [OpenFile] would return, but accepts a file that is in use. It
-// neither creates nor modifies the file.
-func CheckFile(path string) error { return archivefile.Check(path) }
-
-// Torn returns the length in bytes of the incomplete batch that the file ended with when it was
-// opened, or 0. The events of that batch were not deleted.
-func (f *File) Torn() int64 { return f.file.Torn() }
-
-// Copy is a [CopyFunc] that appends the events to the file, and syncs it to disk.
-func (f *File) Copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
-	if len(ids) == 0 {
-		return nil
-	}
-	return f.file.Append(func(w io.Writer) error { return writeLines(ctx, w, tx, ids) })
-}
-
-// Close closes the file. It removes the file if [OpenFile] created it and it is still empty.
-func (f *File) Close() error { return f.file.Close() }

@@ -20,12 +20,13 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/archivefile"
 )
 
 // discardToFile opens the file at path, discards the given dead letters into it, and closes it.
 func discardToFile(t *testing.T, db *pgtest.DB, path string, ids ...int64) error {
 	t.Helper()
-	file, err := admin.OpenFile(path)
+	file, err := archivefile.Open(path)
 	if err != nil {
 		return err
 	}
@@ -108,7 +109,7 @@ func TestFile(t *testing.T) {
 					if err := os.WriteFile(path, twoBatches[:n], 0o600); err != nil {
 						t.Fatal(err)
 					}
-					file, err := admin.OpenFile(path)
+					file, err := archivefile.Open(path)
 					if err != nil {
 						t.Fatalf("OpenFile of the first %d bytes returned %v, want no error: a crash can cut the file anywhere", n, err)
 					}
@@ -161,7 +162,7 @@ func TestFile(t *testing.T) {
 			t.Run("a batch that fails leaves nothing behind", func(t *testing.T) {
 				before := idsInFile(t, path)
 				ids := addDead(60) // More events than one query reads.
-				file, err := admin.OpenFile(path)
+				file, err := archivefile.Open(path)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -186,14 +187,14 @@ func TestFile(t *testing.T) {
 			})
 
 			t.Run("allows only one writer", func(t *testing.T) {
-				file, err := admin.OpenFile(path)
+				file, err := archivefile.Open(path)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := admin.CheckFile(path); err != nil {
+				if err := archivefile.Check(path); err != nil {
 					t.Errorf("CheckFile of an open file returned %v, want no error: it is not a writer", err)
 				}
-				_, err = admin.OpenFile(path)
+				_, err = archivefile.Open(path)
 				if want := "another process is writing events to it"; !strings.Contains(fmt.Sprint(err), want) {
 					t.Errorf("the second OpenFile returned %v, want an error with %q", err, want)
 				}
@@ -212,7 +213,7 @@ func TestFile(t *testing.T) {
 			"removed.ndjson": os.Remove,
 		} {
 			path := filepath.Join(t.TempDir(), name)
-			file, err := admin.OpenFile(path)
+			file, err := archivefile.Open(path)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -236,7 +237,7 @@ func TestFile(t *testing.T) {
 	t.Run("CheckFile does not create a missing file", func(t *testing.T) {
 		t.Parallel()
 		directory := t.TempDir()
-		if err := admin.CheckFile(filepath.Join(directory, "new.ndjson")); err != nil {
+		if err := archivefile.Check(filepath.Join(directory, "new.ndjson")); err != nil {
 			t.Errorf("CheckFile returned %v, want no error: the file can be created", err)
 		}
 		left, err := os.ReadDir(directory)
@@ -256,7 +257,7 @@ func TestFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		for path, want := range map[string]bool{created: false, existing: true} {
-			file, err := admin.OpenFile(path)
+			file, err := archivefile.Open(path)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -301,10 +302,10 @@ func TestFile(t *testing.T) {
 			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := admin.OpenFile(path); err == nil {
+			if _, err := archivefile.Open(path); err == nil {
 				t.Errorf("OpenFile accepts %s, want an error: it is not an intact file of events", name)
 			}
-			if err := admin.CheckFile(path); err == nil {
+			if err := archivefile.Check(path); err == nil {
 				t.Errorf("CheckFile accepts %s, want an error: it is not an intact file of events", name)
 			}
 			after, err := os.ReadFile(path)
@@ -316,10 +317,10 @@ func TestFile(t *testing.T) {
 			}
 		}
 		for _, path := range []string{t.TempDir(), os.DevNull, filepath.Join(t.TempDir(), "no", "such")} {
-			if _, err := admin.OpenFile(path); err == nil {
+			if _, err := archivefile.Open(path); err == nil {
 				t.Errorf("OpenFile accepts %s, want an error: no regular file can be written there", path)
 			}
-			if err := admin.CheckFile(path); err == nil {
+			if err := archivefile.Check(path); err == nil {
 				t.Errorf("CheckFile accepts %s, want an error: no regular file can be written there", path)
 			}
 		}

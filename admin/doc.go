@@ -9,18 +9,18 @@
 //
 // Most actions take two steps. First select deliveries, and then act on them:
 //
-//	parts, err := admin.Find(ctx, pool, admin.Filter{State: admin.Dead, Subscriber: "mail"})
+//	parts, err := Find(ctx, pool, Filter{State: Dead, Subscriber: "mail"})
 //	if err != nil {
 //		return err
 //	}
-//	retried, err := admin.Retry(ctx, pool, parts, admin.Order{By: "ana@example.com"})
+//	retried, err := Retry(ctx, pool, parts, Order{By: "ana@example.com"})
 //
 // # Terms
 //
 //   - An aggregate is the entity that an event is about, such as "order/17". Its events are
 //     delivered in order, so a retrying event blocks the later ones.
 //   - A subscriber is a named handler or sink. Each subscriber succeeds or fails on its own.
-//   - A delivery is one event for one subscriber. A [Part] identifies a delivery, and a [Lack]
+//   - A delivery is one event for one subscriber. A [states.Part] identifies a delivery, and a [states.Delivery]
 //     describes one that has not succeeded yet.
 //   - A dead letter is a delivery that has failed permanently. It blocks nothing, and stays until
 //     an operator retries or discards it.
@@ -34,14 +34,14 @@
 // Choose the function by what you have and what you need:
 //
 //   - [List] takes a [Filter], and returns one page of events. [Count] only counts them.
-//   - [Search] is like List, but also tests payloads against a [Query]. It is slower, and works in
+//   - [Search] is like List, but also tests payloads against a [search.Query]. It is slower, and works in
 //     bounded steps.
 //   - [Read] takes event ids, and returns those events.
 //   - [Show] takes one event id, and returns all details: the payload, the failed attempts, and
-//     each subscriber's [Outcome]. [LookAround] adds the related events.
+//     each subscriber's [delivery.Outcome]. [LookAround] adds the related events.
 //   - [Locate] takes an identifier of unknown kind, and returns the event or aggregate it names.
 //   - [Find] takes a Filter, and returns all matching deliveries, as input for an action.
-//   - [Choose] is like Find, but takes event ids. It fails if an event is in an unexpected [State].
+//   - [Choose] is like Find, but takes event ids. It fails if an event is in an unexpected [states.State].
 //   - [Look] returns no events, but the health of the whole outbox.
 //
 // Events that are scheduled for later are not in the outbox yet. Read them with [ListScheduled],
@@ -51,7 +51,8 @@
 // # Check health
 //
 // [Look] returns an [Overview]: a [Verdict], the backlog, the status of each subscriber, and each
-// [Problem] with its remedies. Counting stops at a limit, so a [Number] can be a lower bound.
+// [Problem] with its remedies. Counting stops at a limit, so a [states.Number] can be a lower
+// bound.
 //
 // For narrower questions, [CountGroupBacklog] returns the figures for metrics, [FindWorkers] lists the
 // connected workers, [FailuresByError] groups a subscriber's failures, and [Catalogue] lists the
@@ -82,8 +83,8 @@
 // # Retention
 //
 // [Archive] deletes published events after a retention period. A [CopyFunc] can save them first: to
-// a table with [CopyTable], to a file with [OpenFile], or to any writer with [CopyLines]. [Erase]
-// deletes all data of one aggregate, including its copies in the database.
+// a table with [CopyTable], to a file with [archivefile.Open], or to any writer with [CopyLines].
+// [Erase] deletes all data of one aggregate, including its copies in the database.
 //
 // # Source layout
 //

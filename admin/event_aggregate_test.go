@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // The aggregate name that an event displays must work as input, even if its type or key contains
@@ -31,7 +32,7 @@ func TestShownNamesFindTheirAggregate(t *testing.T) {
 		if err := f.SetAggregate(name); err != nil {
 			t.Fatal(name, err)
 		}
-		l, err := admin.List(t.Context(), db.Pool, f, admin.Page{Limit: 9})
+		l, err := admin.List(t.Context(), db.Pool, f, states.Page{Limit: 9})
 		if err != nil || len(l.Events) != 1 || l.Events[0].Aggregate() != name {
 			t.Errorf("list %s: %+v, %v", name, l, err)
 		}

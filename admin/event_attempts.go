@@ -4,15 +4,16 @@ import (
 	"context"
 	"slices"
 
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // countAttempts fills in Attempts and AttemptsLeft, for events and their outstanding deliveries.
-func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) error {
+func countAttempts(ctx context.Context, q *eventsdb.Queries, events []states.Event) error {
 	var failed []int64
 	for i := range events {
-		if e := &events[i]; e.RetryCount > 0 || e.State == Retrying || len(e.LackedBy) > 0 {
+		if e := &events[i]; e.RetryCount > 0 || e.State == states.Retrying || len(e.LackedBy) > 0 {
 			failed = append(failed, e.ID)
 		}
 	}
@@ -35,20 +36,20 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []Event) err
 	}
 	for i := range events {
 		e := &events[i]
-		e.setAttempts(recorded[e.ID], schedules)
+		setAttempts(e, recorded[e.ID], schedules)
 	}
 	return nil
 }
 
 // setAttempts counts the attempts of one event. recorded has the counts of its history.
-func (e *Event) setAttempts(recorded []eventsdb.CountAttemptsRow, schedules map[string]retrySchedule) {
+func setAttempts(e *states.Event, recorded []eventsdb.CountAttemptsRow, schedules map[string]retrySchedule) {
 	e.Attempts = 0
 	if e.RetryCount > 0 {
 		e.Attempts = schedules[""].attemptsFailed(e.State, e.RetryCount, mostRecorded(recorded, ""))
 	} else {
 		// A subscriber that is done with the event has only its history.
 		for _, r := range recorded {
-			if !slices.ContainsFunc(e.LackedBy, func(l Lack) bool { return l.Subscriber == r.Subscriber }) {
+			if !slices.ContainsFunc(e.LackedBy, func(l states.Delivery) bool { return l.Subscriber == r.Subscriber }) {
 				e.Attempts = max(e.Attempts, int(r.Failed))
 			}
 		}
@@ -79,11 +80,11 @@ func mostRecorded(recorded []eventsdb.CountAttemptsRow, subscriber string) (n in
 // attemptsFailed returns how many attempts of a delivery have failed. recorded is their number in
 // events.outbox_attempt, which workers write separately, so that a crash can lose some. retryCount
 // decides when the delivery is given up, but is a true count only below [schema.DeadRetryCount].
-func (s retrySchedule) attemptsFailed(state State, retryCount, recorded int) int {
+func (s retrySchedule) attemptsFailed(state states.State, retryCount, recorded int) int {
 	switch {
-	case state == Dead:
+	case state == states.Dead:
 		return recorded
-	case retryCount < schema.DeadRetryCount && state == Retrying:
+	case retryCount < schema.DeadRetryCount && state == states.Retrying:
 		return retryCount // The failed and the remaining attempts then add up to the limit.
 	case retryCount < schema.DeadRetryCount:
 		return max(retryCount, recorded)
@@ -108,7 +109,7 @@ func (d *Detail) HistoryHasGaps(subscriber string) bool {
 	if len(d.LackedBy) == 0 {
 		return onlySubscriber && recorded < d.Attempts
 	}
-	return slices.ContainsFunc(d.LackedBy, func(l Lack) bool {
+	return slices.ContainsFunc(d.LackedBy, func(l states.Delivery) bool {
 		return l.Subscriber == subscriber && recorded < l.Attempts
 	})
 }

@@ -21,8 +21,8 @@ import (
 // Filter selects events. An event must match every field that is set. The zero value selects all
 // events that have an outstanding delivery.
 type Filter struct {
-	// State is one of [States]. Defaults to [Unpublished].
-	State State
+	// State is one of [states.States]. Defaults to [states.Unpublished].
+	State states.State
 	// AggregateType selects the events of one type of aggregate, such as "order".
 	AggregateType string
 	// AggregateID selects the events of one aggregate. Without AggregateType, it matches aggregates
@@ -50,7 +50,7 @@ type Filter struct {
 // Validate returns an error that lists every invalid field of f, or nil.
 func (f Filter) Validate() error {
 	var errs []error
-	if f.State != "" && !slices.Contains(States, f.State) {
+	if f.State != "" && !slices.Contains(states.States, f.State) {
 		errs = append(errs, fmt.Errorf("unknown state %q", f.State))
 	}
 	if f.OlderThan < 0 || f.NewerThan < 0 {
@@ -59,7 +59,7 @@ func (f Filter) Validate() error {
 	if f.OlderThan > 0 && f.NewerThan > 0 && f.OlderThan >= f.NewerThan {
 		errs = append(errs, fmt.Errorf("nothing is both older than %s and newer than %s", f.OlderThan, f.NewerThan))
 	}
-	if f.Subscriber != "" && f.State == Published {
+	if f.Subscriber != "" && f.State == states.Published {
 		errs = append(errs, errors.New("the filter by subscriber shows undelivered events: choose a state other than published"))
 	}
 	for _, text := range []struct{ name, value string }{
@@ -174,16 +174,16 @@ func (f Filter) MatchesAggregate(aggregateType string, id uuid.UUID) bool {
 // record of an action stores this text. It therefore names an aggregate by its id, and never by its
 // key, which can be personal data.
 func (f Filter) String() string {
-	text := map[State]string{
-		InReplay:     "replayed or resent events",
-		InWithdrawal: "withdrawn events",
-		Retrying:     "retrying events",
-		Dead:         "dead letters",
-		Published:    "published events",
-		Pending:      "pending events",
-		Held:         "held events",
-		Unpublished:  "unpublished events",
-		Waiting:      "waiting events",
+	text := map[states.State]string{
+		states.InReplay:     "replayed or resent events",
+		states.InWithdrawal: "withdrawn events",
+		states.Retrying:     "retrying events",
+		states.Dead:         "dead letters",
+		states.Published:    "published events",
+		states.Pending:      "pending events",
+		states.Held:         "held events",
+		states.Unpublished:  "unpublished events",
+		states.Waiting:      "waiting events",
 	}[f.State]
 	text = cmp.Or(text, "events")
 
@@ -213,29 +213,12 @@ func (f Filter) String() string {
 	return text
 }
 
-// Page selects one page of the results of [List] or [Search].
-type Page struct {
-	// Limit is the maximum number of events on the page. It must be at least 1.
-	Limit int
-	// Newest sorts by descending id. By default, the oldest event comes first.
-	Newest bool
-	// After is the [Listing].Next of the previous page, or nil for the first page.
-	After *int64
-}
-
-func (p Page) validate() error {
-	if p.Limit < 1 {
-		return fmt.Errorf("the page limit must be at least 1, got %d", p.Limit)
-	}
-	return nil
-}
-
 // Listing is one page of events.
 type Listing struct {
 	// Events holds the matching events, without payloads.
-	Events []Event
-	// Next is the [Page].After of the next page, or nil on the last page. If few events match, a
-	// page can be short or even empty although Next is set: see [LookAtMost].
+	Events []states.Event
+	// Next is the [states.Page].After of the next page, or nil on the last page. If few events match,
+	// a page can be short or even empty although Next is set: see [LookAtMost].
 	Next *int64
 }
 
@@ -245,15 +228,15 @@ const LookAtMost = 50_000
 
 // List returns one page of the events that match f, sorted by id and without payloads. To read all
 // matches, call it again with [Listing].Next until that is nil.
-func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
+func List(ctx context.Context, db DB, f Filter, p states.Page) (l Listing, err error) {
 	defer wrapError(&err, "list events")
-	if err := errors.Join(f.Validate(), p.validate()); err != nil {
+	if err := errors.Join(f.Validate(), p.Validate()); err != nil {
 		return l, err
 	}
 
-	l.Events = []Event{}
+	l.Events = []states.Event{}
 	err = withScan(ctx, db, f, func(r *states.Roster, filter states.Filter) (err error) {
-		l.Next, err = r.ScanPage(ctx, filter, states.Page(p), LookAtMost, func(e states.Event) { l.Events = append(l.Events, eventOf(e)) })
+		l.Next, err = r.ScanPage(ctx, filter, p, LookAtMost, func(e states.Event) { l.Events = append(l.Events, e) })
 		if err != nil {
 			return err
 		}
@@ -265,7 +248,7 @@ func List(ctx context.Context, db DB, f Filter, p Page) (l Listing, err error) {
 // completePage fills in the aggregate keys, withdrawals and attempt counts of events. If the first
 // page is empty, it checks that f.Subscriber exists, so that a typo does not look like an empty
 // backlog.
-func completePage(ctx context.Context, r *states.Roster, f Filter, p Page, events []Event) error {
+func completePage(ctx context.Context, r *states.Roster, f Filter, p states.Page, events []states.Event) error {
 	if len(events) == 0 && p.After == nil && f.Subscriber != "" {
 		return checkSubscriberExists(ctx, r.Queries, f.Subscriber)
 	}
@@ -294,15 +277,15 @@ func Count(ctx context.Context, db DB, f Filter, limit int) (n int, complete boo
 }
 
 // normalize applies the default state to f, and resolves an ambiguous aggregate name. If f has the
-// state [All] and names the outbox's only subscriber, the subscriber condition is dropped.
+// state [states.All] and names the outbox's only subscriber, the subscriber condition is dropped.
 func (f Filter) normalize(ctx context.Context, r *states.Roster) (states.Filter, error) {
-	f.State = cmp.Or(f.State, Unpublished)
-	if f.State == All && r.IsOnlySubscriber(f.Subscriber) {
+	f.State = cmp.Or(f.State, states.Unpublished)
+	if f.State == states.All && r.IsOnlySubscriber(f.Subscriber) {
 		f.Subscriber = ""
 	}
 	f, err := f.resolveAggregate(ctx, r.Queries)
 	return states.Filter{
-		State:         states.State(f.State),
+		State:         f.State,
 		AggregateType: f.AggregateType,
 		AggregateID:   f.AggregateID,
 		EventType:     f.EventType,

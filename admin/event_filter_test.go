@@ -15,6 +15,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // modelEvent is the model's record of an event that the test has inserted.
@@ -23,10 +24,10 @@ type modelEvent struct {
 	aggregate byte
 	eventType string
 	age       time.Duration
-	row       admin.State            // the state in events.outbox
-	marked    map[string]bool        // the subscribers that have marked the event
-	owed      map[string]admin.State // the state in events.outbox_owed, by subscriber
-	onward    map[string]bool        // whether that owed row also covers later events
+	row       states.State            // the state in events.outbox
+	marked    map[string]bool         // the subscribers that have marked the event
+	owed      map[string]states.State // the state in events.outbox_owed, by subscriber
+	onward    map[string]bool         // whether that owed row also covers later events
 }
 
 // modelSubscribers are two subscribers of the unnamed group, and one of a named group that wants
@@ -44,13 +45,13 @@ func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 	addSubscribers(t, db, modelSubscribers...)
 	sql := "UPDATE events.outbox_subscriber SET patterns = '{Pai%}' WHERE group_name = 'ship';"
 	random := rand.New(rand.NewPCG(1, 2))
-	rows := map[admin.State]string{
-		admin.Pending:   "retry_count = 0",
-		admin.Retrying:  isRetrying,
-		admin.Dead:      isDead,
-		admin.Published: isPublished,
+	rows := map[states.State]string{
+		states.Pending:   "retry_count = 0",
+		states.Retrying:  isRetrying,
+		states.Dead:      isDead,
+		states.Published: isPublished,
 	}
-	owed := map[admin.State]string{admin.Waiting: owedWaiting, admin.Retrying: owedRetrying, admin.Dead: owedDead}
+	owed := map[states.State]string{states.Waiting: owedWaiting, states.Retrying: owedRetrying, states.Dead: owedDead}
 	marked := make(map[string][]int64)
 
 	for i := range 600 {
@@ -59,14 +60,14 @@ func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 			aggregate: byte(random.IntN(80)),
 			eventType: []string{"Placed", "Paid"}[random.IntN(2)],
 			age:       time.Duration(i%7)*time.Hour + time.Minute,
-			row:       []admin.State{admin.Pending, admin.Published}[random.IntN(2)],
+			row:       []states.State{states.Pending, states.Published}[random.IntN(2)],
 			marked:    map[string]bool{},
-			owed:      map[string]admin.State{},
+			owed:      map[string]states.State{},
 			onward:    map[string]bool{},
 		}
 		failed := random.IntN(12) == 0
 		if failed {
-			e.row = []admin.State{admin.Retrying, admin.Dead}[random.IntN(2)]
+			e.row = []states.State{states.Retrying, states.Dead}[random.IntN(2)]
 		}
 		sql += fmt.Sprintf(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, occurred_at)
 				VALUES (%d, 'order', '%s', '%s', '{}', now() - interval '%.0f s'); UPDATE events.outbox SET %s WHERE id = %[1]d;`,
@@ -78,8 +79,8 @@ func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 			e.marked[name] = true
 			marked[name] = append(marked[name], e.id)
 			if random.IntN(6) == 0 {
-				e.owed[name] = []admin.State{admin.Waiting, admin.Retrying, admin.Dead}[random.IntN(3)]
-				e.onward[name] = e.owed[name] != admin.Dead && random.IntN(2) == 0
+				e.owed[name] = []states.State{states.Waiting, states.Retrying, states.Dead}[random.IntN(3)]
+				e.onward[name] = e.owed[name] != states.Dead && random.IntN(2) == 0
 				sql += fmt.Sprintf("INSERT INTO events.outbox_owed VALUES (%d, '%s', 'order', '%s', %t, %s);", e.id, name, uuid.UUID{e.aggregate}, e.onward[name], owed[e.owed[name]])
 			}
 		}
@@ -95,47 +96,47 @@ func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 
 // modelDelivery is an outstanding delivery, according to the model.
 type modelDelivery struct {
-	state     admin.State
+	state     states.State
 	lastError string
-	part      admin.Part
+	part      states.Part
 }
 
 // delivery returns the expected delivery of e to the named subscriber, and whether it is
 // outstanding. The empty name stands for the event as a whole.
 func (m model) delivery(e modelEvent, name string) (d modelDelivery, outstanding bool) {
-	var first admin.State
+	var first states.State
 	var onward, rowFailed bool
 	for _, earlier := range m {
 		if earlier.aggregate == e.aggregate && earlier.id < e.id {
 			onward = onward || earlier.onward[name]
-			rowFailed = rowFailed || earlier.row == admin.Retrying
-			if earlier.owed[name] != admin.Dead {
+			rowFailed = rowFailed || earlier.row == states.Retrying
+			if earlier.owed[name] != states.Dead {
 				first = cmp.Or(first, earlier.owed[name])
 			}
 		}
 	}
 
 	named := name == "ship/label"
-	texts := map[admin.State]string{admin.Retrying: "timeout", admin.Dead: "connection refused"}
-	d = modelDelivery{cmp.Or(e.owed[name], admin.Waiting), texts[e.owed[name]], admin.Part{Event: e.id, Subscriber: name}}
-	switch unread := !e.marked[name] && (named || e.row != admin.Published); {
+	texts := map[states.State]string{states.Retrying: "timeout", states.Dead: "connection refused"}
+	d = modelDelivery{cmp.Or(e.owed[name], states.Waiting), texts[e.owed[name]], states.Part{Event: e.id, Subscriber: name}}
+	switch unread := !e.marked[name] && (named || e.row != states.Published); {
 	case e.owed[name] != "":
 	case named && e.eventType != "Paid", !unread && !onward:
 		return d, false
-	case unread && !named && e.row != admin.Pending:
-		d = modelDelivery{e.row, strings.Replace(texts[e.row], "timeout", "no route", 1), admin.Part{Event: e.id}}
+	case unread && !named && e.row != states.Pending:
+		d = modelDelivery{e.row, strings.Replace(texts[e.row], "timeout", "no route", 1), states.Part{Event: e.id}}
 	case unread && !named && rowFailed:
-		d.state = admin.Held
+		d.state = states.Held
 	}
-	if d.state == admin.Waiting && first == admin.Retrying {
-		d.state = admin.Held
+	if d.state == states.Waiting && first == states.Retrying {
+		d.state = states.Held
 	}
 	return d, true
 }
 
 // deliveries returns the outstanding deliveries of e to subscriber, and their worst state. The
 // empty name selects all subscribers.
-func (m model) deliveries(e modelEvent, subscriber string) (all []modelDelivery, worst admin.State) {
+func (m model) deliveries(e modelEvent, subscriber string) (all []modelDelivery, worst states.State) {
 	for _, name := range modelSubscribers {
 		if d, outstanding := m.delivery(e, name); outstanding && (subscriber == "" || subscriber == name) {
 			all = append(all, d)
@@ -144,16 +145,16 @@ func (m model) deliveries(e modelEvent, subscriber string) (all []modelDelivery,
 	if d, outstanding := m.delivery(e, ""); outstanding && subscriber == "" && len(all) == 0 {
 		all = append(all, d)
 	}
-	for _, state := range []admin.State{admin.Dead, admin.Retrying, admin.Held, admin.Waiting} {
+	for _, state := range []states.State{states.Dead, states.Retrying, states.Held, states.Waiting} {
 		if slices.ContainsFunc(all, func(d modelDelivery) bool { return d.state == state }) {
 			return all, state
 		}
 	}
-	return nil, admin.Published
+	return nil, states.Published
 }
 
 // matching returns the events and parts that f is expected to select.
-func (m model) matching(f admin.Filter) (ids []int64, parts []admin.Part) {
+func (m model) matching(f admin.Filter) (ids []int64, parts []states.Part) {
 	for _, e := range m {
 		if f.AggregateType == "none" ||
 			f.AggregateID.Valid && f.AggregateID.UUID != (uuid.UUID{e.aggregate}) || f.EventType != "" && f.EventType != e.eventType ||
@@ -161,11 +162,11 @@ func (m model) matching(f admin.Filter) (ids []int64, parts []admin.Part) {
 			continue
 		}
 		deliveries, worst := m.deliveries(e, f.Subscriber)
-		found := f.ErrorContains == "" && f.Subscriber == "" && (f.State == admin.All || f.State == admin.Published && e.row == admin.Published)
+		found := f.ErrorContains == "" && f.Subscriber == "" && (f.State == states.All || f.State == states.Published && e.row == states.Published)
 		for _, d := range deliveries {
-			matchesState := map[admin.State]bool{"": true, admin.All: true, admin.Unpublished: true, d.state: true}
-			matchesState[admin.Pending] = worst == admin.Waiting
-			matchesState[admin.Held] = worst == admin.Held
+			matchesState := map[states.State]bool{"": true, states.All: true, states.Unpublished: true, d.state: true}
+			matchesState[states.Pending] = worst == states.Waiting
+			matchesState[states.Held] = worst == states.Held
 			if matchesState[f.State] && strings.Contains(d.lastError, strings.ToLower(f.ErrorContains)) {
 				found = true
 				parts = append(parts, d.part)
@@ -183,24 +184,24 @@ func TestOneTruth(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	m := seedModel(t, db)
-	count := func(state admin.State, subscriber string) int64 {
+	count := func(state states.State, subscriber string) int64 {
 		ids, parts := m.matching(admin.Filter{State: state, Subscriber: subscriber})
-		if state == admin.Retrying || state == admin.Dead {
+		if state == states.Retrying || state == states.Dead {
 			return int64(len(parts))
 		}
 		return int64(len(ids))
 	}
 
 	o := readOverview(t, db)
-	for _, state := range []admin.State{admin.Pending, admin.Held, admin.Retrying, admin.Dead} {
-		if want := count(state, ""); want == 0 || o.Number(state) != (admin.Number{N: want}) {
+	for _, state := range []states.State{states.Pending, states.Held, states.Retrying, states.Dead} {
+		if want := count(state, ""); want == 0 || o.Number(state) != (states.Number{N: want}) {
 			t.Errorf("%s %s, want %d", o.Number(state), state, want)
 		}
 	}
 	for _, s := range o.Subscribers {
-		waiting := count(admin.Pending, s.Name) + count(admin.Held, s.Name)
-		failing := count(admin.Retrying, s.Name)
-		dead := count(admin.Dead, s.Name)
+		waiting := count(states.Pending, s.Name) + count(states.Held, s.Name)
+		failing := count(states.Retrying, s.Name)
+		dead := count(states.Dead, s.Name)
 		if got, want := []int64{s.Waiting, s.Failing, s.Dead, s.Lacks.N}, []int64{waiting, failing, dead, waiting + failing}; !slices.Equal(got, want) {
 			t.Errorf("%s: %v, want %v", s.Name, got, want)
 		}
@@ -218,21 +219,21 @@ func TestOneTruth(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	ids, _ := m.matching(admin.Filter{State: admin.All})
+	ids, _ := m.matching(admin.Filter{State: states.All})
 	events, err := admin.Read(t.Context(), db.Pool, ids)
 	if err != nil || len(events) != len(m) {
 		t.Fatal(len(events), err)
 	}
 	waiting := 0
 	for i, e := range events {
-		if _, want := m.deliveries(m[i], ""); e.State != want && (e.State != admin.Pending || want != admin.Waiting) {
+		if _, want := m.deliveries(m[i], ""); e.State != want && (e.State != states.Pending || want != states.Waiting) {
 			t.Errorf("%+v, want %s", e, want)
 		}
-		if e.State == admin.Waiting {
+		if e.State == states.Waiting {
 			waiting++
 		}
 	}
-	n, whole, err := admin.Count(t.Context(), db.Pool, admin.Filter{State: admin.Waiting}, len(m))
+	n, whole, err := admin.Count(t.Context(), db.Pool, admin.Filter{State: states.Waiting}, len(m))
 	if n != waiting || !whole || err != nil {
 		t.Errorf("%d waiting, want %d: %v", n, waiting, err)
 	}
@@ -243,7 +244,7 @@ func TestList(t *testing.T) {
 	db := pgtest.Database(t)
 	m := seedModel(t, db)
 	rapid.Check(t, func(rt *rapid.T) {
-		f := admin.Filter{State: rapid.SampledFrom([]admin.State{"", admin.Pending, admin.Held, admin.Retrying, admin.Dead, admin.Published, admin.All, admin.Unpublished}).Draw(rt, "state")}
+		f := admin.Filter{State: rapid.SampledFrom([]states.State{"", states.Pending, states.Held, states.Retrying, states.Dead, states.Published, states.All, states.Unpublished}).Draw(rt, "state")}
 		for range rapid.IntRange(0, 2).Draw(rt, "conditions") {
 			switch rapid.IntRange(0, 5).Draw(rt, "condition") {
 			case 0:
@@ -260,18 +261,18 @@ func TestList(t *testing.T) {
 				f.NewerThan = 5 * time.Hour
 			}
 		}
-		if f.State != admin.Published {
+		if f.State != states.Published {
 			f.Subscriber = rapid.SampledFrom(append([]string{"", ""}, modelSubscribers...)).Draw(rt, "subscriber")
 		}
 
 		want, parts := m.matching(f)
-		if f.State == admin.Retrying || f.State == admin.Dead {
+		if f.State == states.Retrying || f.State == states.Dead {
 			if found, err := admin.Find(t.Context(), db.Pool, f); err != nil || !slices.Equal(found, parts) {
 				rt.Fatalf("%v: found %v, want %v", err, found, parts)
 			}
 		}
 
-		p := admin.Page{Limit: 1 + len(want)/rapid.IntRange(1, 3).Draw(rt, "pages"), Newest: rapid.Bool().Draw(rt, "newest")}
+		p := states.Page{Limit: 1 + len(want)/rapid.IntRange(1, 3).Draw(rt, "pages"), Newest: rapid.Bool().Draw(rt, "newest")}
 		if p.Newest {
 			slices.Reverse(want)
 		}
@@ -298,16 +299,16 @@ func TestList(t *testing.T) {
 		t.Parallel()
 		for name, try := range map[string]func() error{
 			"state": func() error {
-				_, err := admin.List(t.Context(), db.Pool, admin.Filter{State: "lost"}, admin.Page{Limit: 1})
+				_, err := admin.List(t.Context(), db.Pool, admin.Filter{State: "lost"}, states.Page{Limit: 1})
 				return err
 			},
 			"age":                         func() error { return admin.Filter{OlderThan: -1}.Validate() },
-			"published with a subscriber": func() error { return admin.Filter{State: admin.Published, Subscriber: "mail"}.Validate() },
+			"published with a subscriber": func() error { return admin.Filter{State: states.Published, Subscriber: "mail"}.Validate() },
 			"empty time range":            func() error { return admin.Filter{OlderThan: 2, NewerThan: 2}.Validate() },
 			"invalid UTF-8":               func() error { return admin.Filter{EventType: "\xff"}.Validate() },
 			"negative age in Find":        func() error { _, err := admin.Find(t.Context(), db.Pool, admin.Filter{NewerThan: -1}); return err },
 			"page": func() error {
-				_, err := admin.List(t.Context(), db.Pool, admin.Filter{}, admin.Page{})
+				_, err := admin.List(t.Context(), db.Pool, admin.Filter{}, states.Page{})
 				return err
 			},
 		} {

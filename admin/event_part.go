@@ -11,29 +11,19 @@ import (
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
-// Part identifies one delivery: an event and a subscriber. [Retry], [Pass] and [Discard] act on
-// parts, because an event can fail for one subscriber and succeed for the others.
-type Part struct {
-	// Event is the id of the event.
-	Event int64
-	// Subscriber is the name of the subscriber. It is empty if the part stands for the whole event,
-	// or if the event's type has no subscriber.
-	Subscriber string
-}
-
 // Find returns all deliveries that match f, sorted by event id. Pass them to [Retry], [Pass] or
 // [Discard]. It leaves out withdrawn deliveries, unless f has IncludeWithdrawn or the state
-// [InWithdrawal].
+// [states.InWithdrawal].
 //
 // Find reads a large result in several transactions. All parts of one event come from the same
 // transaction.
-func Find(ctx context.Context, db DB, f Filter) ([]Part, error) {
+func Find(ctx context.Context, db DB, f Filter) ([]states.Part, error) {
 	return FindOldest(ctx, db, f, math.MaxInt)
 }
 
 // FindOldest is like [Find], but stops after the oldest limit matching events. A negative limit
 // means no limit.
-func FindOldest(ctx context.Context, db DB, f Filter, limit int) (parts []Part, err error) {
+func FindOldest(ctx context.Context, db DB, f Filter, limit int) (parts []states.Part, err error) {
 	defer wrapError(&err, "find events")
 	if err := f.Validate(); err != nil {
 		return nil, err
@@ -59,12 +49,12 @@ type pageScan func(*states.Roster, context.Context, states.Filter, states.Page, 
 // scanInPages reads each page in its own transaction, so that a large result does not keep a
 // snapshot open for long. It stops at the newest event that the first transaction saw. Otherwise
 // busy publishers could keep it running forever.
-func scanInPages(ctx context.Context, db DB, scan pageScan, f Filter, limit, pageSize int) (parts []Part, err error) {
+func scanInPages(ctx context.Context, db DB, scan pageScan, f Filter, limit, pageSize int) (parts []states.Part, err error) {
 	var after *int64
 	lastID := int64(math.MaxInt64)
 	collect := func(e states.Event) {
 		if e.ID <= lastID {
-			parts = append(parts, partsOf(e.ID, e.LackedBy)...)
+			parts = append(parts, states.PartsOf(e.ID, e.LackedBy)...)
 		}
 	}
 
@@ -92,26 +82,12 @@ func scanInPages(ctx context.Context, db DB, scan pageScan, f Filter, limit, pag
 	return parts, err
 }
 
-// partsOf returns the distinct parts that identify an event's deliveries. If deliveries is empty,
-// it returns one part without a subscriber, which stands for the whole event.
-func partsOf(id int64, deliveries []states.Delivery) (parts []Part) {
-	if len(deliveries) == 0 {
-		return []Part{{Event: id}}
-	}
-	for _, l := range deliveries {
-		if part := Part(l.Part(id)); !slices.Contains(parts, part) {
-			parts = append(parts, part)
-		}
-	}
-	return parts
-}
-
 // StateError is returned by [Choose] if events do not exist, or are not in the requested state.
 type StateError struct {
-	State      State           // the requested state
-	Subscriber string          // the requested subscriber, if any
-	Missing    []int64         // ids that do not exist
-	Other      map[int64]State // the actual state of each mismatched event, by id
+	State      states.State           // the requested state
+	Subscriber string                 // the requested subscriber, if any
+	Missing    []int64                // ids that do not exist
+	Other      map[int64]states.State // the actual state of each mismatched event, by id
 }
 
 // Error describes up to five of the events.
@@ -135,14 +111,14 @@ func (e *StateError) Error() string {
 	return strings.Join(problems, "; ")
 }
 
-// Choose returns the deliveries of the given events that are in state, usually [Dead] or
-// [Retrying]. If subscriber is not empty, it returns only that subscriber's deliveries, and
-// [Published] means that the subscriber is done with the event.
+// Choose returns the deliveries of the given events that are in state, usually [states.Dead] or
+// [states.Retrying]. If subscriber is not empty, it returns only that subscriber's deliveries, and
+// [states.Published] means that the subscriber is done with the event.
 //
 // If any of the events has no matching delivery, Choose returns no parts and a [*StateError].
-func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber string) (parts []Part, err error) {
+func Choose(ctx context.Context, db DB, ids []int64, state states.State, subscriber string) (parts []states.Part, err error) {
 	defer wrapError(&err, "choose events")
-	stateErr := &StateError{State: state, Subscriber: subscriber, Other: make(map[int64]State)}
+	stateErr := &StateError{State: state, Subscriber: subscriber, Other: make(map[int64]states.State)}
 	exists := make(map[int64]bool)
 	err = states.WithRoster(ctx, db, func(r *states.Roster) error {
 		if r.IsOnlySubscriber(subscriber) {
@@ -150,18 +126,18 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 		}
 		return r.ForEachState(ctx, ids, false, func(s *states.Derived) {
 			exists[s.ID] = true
-			if state == Published && stateErr.Subscriber != "" && slices.Contains(s.DoneBy, subscriber) {
-				parts = append(parts, Part{s.ID, subscriber})
+			if state == states.Published && stateErr.Subscriber != "" && slices.Contains(s.DoneBy, subscriber) {
+				parts = append(parts, states.Part{Event: s.ID, Subscriber: subscriber})
 				return
 			}
 			matching := slices.DeleteFunc(s.OutstandingFor(subscriber), func(l states.Delivery) bool {
-				return State(l.State) != state
+				return l.State != state
 			})
-			if len(matching) == 0 && (State(s.State) != state || stateErr.Subscriber != "") {
-				stateErr.Other[s.ID] = State(s.State)
+			if len(matching) == 0 && (s.State != state || stateErr.Subscriber != "") {
+				stateErr.Other[s.ID] = s.State
 				return
 			}
-			parts = append(parts, partsOf(s.ID, matching)...)
+			parts = append(parts, states.PartsOf(s.ID, matching)...)
 		})
 	})
 	if err != nil {
@@ -178,13 +154,3 @@ func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber str
 	}
 	return parts, nil
 }
-
-// eventIDs returns the distinct ids of the events in parts, sorted.
-func eventIDs(parts []Part) (ids []int64) {
-	for _, p := range parts {
-		ids = append(ids, p.Event)
-	}
-	return states.SortedUnique(ids)
-}
-
-func compareParts(a, b Part) int { return states.CompareParts(states.Part(a), states.Part(b)) }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // Count and Find use a fast path for failed deliveries. Their results must agree with those of List
@@ -30,13 +31,13 @@ func TestFailuresAreFoundAsListed(t *testing.T) {
 	}
 
 	for _, f := range []admin.Filter{
-		{State: admin.Dead},
-		{State: admin.Dead, Subscriber: "mail"},
-		{State: admin.Dead, Subscriber: "tax"},
-		{State: admin.Retrying},
-		{State: admin.Retrying, Subscriber: "mail", ErrorContains: "timeout"},
+		{State: states.Dead},
+		{State: states.Dead, Subscriber: "mail"},
+		{State: states.Dead, Subscriber: "tax"},
+		{State: states.Retrying},
+		{State: states.Retrying, Subscriber: "mail", ErrorContains: "timeout"},
 	} {
-		list, err := admin.List(t.Context(), db.Pool, f, admin.Page{Limit: 100})
+		list, err := admin.List(t.Context(), db.Pool, f, states.Page{Limit: 100})
 		if err != nil || len(list.Events) == 0 {
 			t.Fatalf("%s: %v, %v", f, list, err)
 		}

@@ -30,13 +30,13 @@ const (
 // Around holds the events that are related to one event. [LookAround] returns it.
 type Around struct {
 	// Order holds the event and its neighbours in the same aggregate, sorted by id.
-	Order []Event
+	Order []states.Event
 	// Cause is the event named by this event's causation id. It is nil if there is no such event
 	// among the 10,000 preceding ones.
-	Cause *Event
+	Cause *states.Event
 	// Effects holds the events that name this event as their cause. At most the 10,000 following
 	// events are searched.
-	Effects []Event
+	Effects []states.Event
 }
 
 // LookAround returns the events related to d: its neighbours in the aggregate, its cause and its

@@ -19,7 +19,7 @@ import (
 // Detail is an event with its payload, its history and its outcome for each subscriber. [Show]
 // returns it.
 type Detail struct {
-	Event
+	states.Event
 	// PublicID is the id that handlers and receivers see.
 	PublicID uuid.UUID `json:"public_id"`
 	// LaterWaiting counts the later events of the aggregate that are pending or retrying, up to
@@ -44,7 +44,7 @@ type Detail struct {
 	// missing", "is paused" or "has no worker".
 	Stopped map[string]string `json:"stopped,omitempty"`
 	// Outcomes reports for each subscriber whether it has received the event. It is sorted by name.
-	Outcomes []Outcome `json:"outcomes,omitempty"`
+	Outcomes []delivery.Outcome `json:"outcomes,omitempty"`
 	// Failures lists the failed delivery attempts.
 	Failures []Failure `json:"failures"`
 	// Actions lists the operators' actions on the event, such as retries.
@@ -106,7 +106,7 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 
 	// A payload that is not an envelope has no aggregate key, so the error can be ignored.
 	envelope, _ := event.ParseEnvelope(s.Payload)
-	d := &Detail{Event: eventOf(s.Event), PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
+	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
 	d.AggregateKey = event.OwnKey(s.AggregateType, s.AggregateID, envelope.Metadata.AggregateKey)
 	if err := countLater(ctx, r, d); err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 	if err != nil {
 		return nil, err
 	}
-	d.Event.addWithdrawals(withdrawals)
+	setWithdrawals(&d.Event, withdrawals)
 
 	d.Has = slices.DeleteFunc(slices.Clone(s.DoneBy), func(name string) bool {
 		return d.GivenUp(name) || withdrawals.Of(id, name) != nil
@@ -138,7 +138,7 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 	if err != nil {
 		return nil, err
 	}
-	found, err := delivery.Outcomes(ctx, r, &delivery.Event{
+	d.Outcomes, err = delivery.Outcomes(ctx, r, &delivery.Event{
 		Derived:     s,
 		Failures:    failures,
 		Actions:     actions,
@@ -150,7 +150,9 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 	if err != nil {
 		return nil, err
 	}
-	d.Outcomes = convertAll(found, d.outcomeOf)
+	for i := range d.Outcomes {
+		d.completeOutcome(&d.Outcomes[i])
+	}
 	return d, nil
 }
 
@@ -185,7 +187,7 @@ func countLater(ctx context.Context, r *states.Roster, d *Detail) error {
 	d.LaterWaiting = around.LaterWaiting
 	d.LaterPublished = around.LaterPublished
 	d.LaterAtLeast = around.LaterWaiting == CountAtMost
-	hasNextAttempt := func(l Lack) bool { return l.NextRetryAt != nil }
+	hasNextAttempt := func(l states.Delivery) bool { return l.NextRetryAt != nil }
 	if err != nil || !slices.ContainsFunc(d.LackedBy, hasNextAttempt) {
 		return err
 	}
@@ -203,7 +205,7 @@ func countLater(ctx context.Context, r *states.Roster, d *Detail) error {
 			waits := func(l states.Delivery) bool { return l.Subscriber == blocker.Subscriber && l.State != states.Dead }
 			if s.ID != d.ID && hasNextAttempt(blocker) && slices.ContainsFunc(s.Outstanding, waits) {
 				d.LackedBy[i].LaterWaiting++
-				held = held || blocker.State == Retrying
+				held = held || blocker.State == states.Retrying
 			}
 		}
 		if held {
@@ -251,7 +253,7 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) ([]events
 		})
 	}
 
-	one := []Event{d.Event}
+	one := []states.Event{d.Event}
 	err = countAttempts(ctx, q, one)
 	d.Event = one[0]
 	return failed, actions, err
@@ -271,7 +273,7 @@ func (d *Detail) Delivered() *time.Time {
 		return f.Subscriber != d.Failures[0].Subscriber
 	})
 	discarded := slices.ContainsFunc(d.Actions, func(a Action) bool { return a.Verb == VerbDiscard })
-	if d.State != Published || retriedSeparately || severalFailed || discarded {
+	if d.State != states.Published || retriedSeparately || severalFailed || discarded {
 		return nil
 	}
 	return d.PublishedAt

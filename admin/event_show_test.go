@@ -1,12 +1,14 @@
 package admin_test
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 func TestShow(t *testing.T) {
@@ -22,7 +24,7 @@ func TestShow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.State != admin.Held || d.BlockedBy != blocking || d.LaterWaiting != 0 ||
+	if d.State != states.Held || d.BlockedBy != blocking || d.LaterWaiting != 0 ||
 		d.LaterPublished != 1 || len(d.LackedBy) != 0 {
 		t.Errorf("unexpected detail: %+v", d)
 	}
@@ -33,7 +35,7 @@ func TestShow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.State != admin.Retrying || d.BlockedBy != 0 || d.LaterWaiting != 1 || d.NextRetryAt == nil ||
+	if d.State != states.Retrying || d.BlockedBy != 0 || d.LaterWaiting != 1 || d.NextRetryAt == nil ||
 		d.LastError != "no route" || d.RetryCount != 1 {
 		t.Errorf("unexpected detail: %+v", d)
 	}
@@ -63,14 +65,16 @@ func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.State != admin.Dead || len(d.LackedBy) != 2 {
+	if d.State != states.Dead || len(d.LackedBy) != 2 {
 		t.Fatalf("%+v", d)
 	}
-	if crm := d.LackedBy[0]; crm != (admin.Lack{Subscriber: "crm", State: admin.Dead, RetryCount: 10, LastError: "Connection refused"}) {
-		t.Errorf("%+v", crm)
+	crm, err := json.Marshal(d.LackedBy[0])
+	want := `{"subscriber":"crm","state":"dead","attempts":0,"retry_count":10,"last_error":"Connection refused","next_retry_at":null}`
+	if err != nil || string(crm) != want {
+		t.Errorf("got %s, error %v", crm, err)
 	}
 	mail := d.LackedBy[1]
-	if mail.Subscriber != "mail" || mail.State != admin.Retrying || mail.RetryCount != 2 ||
+	if mail.Subscriber != "mail" || mail.State != states.Retrying || mail.RetryCount != 2 ||
 		mail.NextRetryAt == nil || mail.LaterWaiting != 2 {
 		t.Errorf("%+v", mail)
 	}
@@ -79,7 +83,7 @@ func TestShowSaysWhichSubscribersLackAnEvent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.State != admin.Held || len(d.LackedBy) != 2 || d.LackedBy[0].Behind != second || d.LackedBy[1].Behind != first {
+	if d.State != states.Held || len(d.LackedBy) != 2 || d.LackedBy[0].Behind != second || d.LackedBy[1].Behind != first {
 		t.Errorf("unexpected detail: %+v", d)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/search"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // Page through all events. Only a nil Next marks the end, because a page can be short or empty.
@@ -17,9 +19,9 @@ func ExampleList() {
 	pool, cleanup := exampleOutbox()
 	defer cleanup()
 
-	page := admin.Page{Limit: 2}
+	page := states.Page{Limit: 2}
 	for {
-		listing, err := admin.List(ctx, pool, admin.Filter{State: admin.All}, page)
+		listing, err := admin.List(ctx, pool, admin.Filter{State: states.All}, page)
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -64,8 +66,8 @@ func ExampleSearch() {
 	pool, cleanup := exampleOutbox()
 	defer cleanup()
 
-	query := admin.Query{Data: []string{"customer.id=42"}}
-	page := admin.Page{Limit: 100, Newest: true}
+	query := search.Query{Data: []string{"customer.id=42"}}
+	page := states.Page{Limit: 100, Newest: true}
 	for {
 		result, err := admin.Search(ctx, pool, admin.Filter{}, query, page)
 		if err != nil {
@@ -95,7 +97,7 @@ func ExampleLook() {
 	}
 	fmt.Println("verdict:", overview.Verdict)
 	fmt.Println("workers:", len(overview.Workers.Owners))
-	fmt.Println("pending:", overview.Number(admin.Pending))
+	fmt.Println("pending:", overview.Number(states.Pending))
 	for _, problem := range overview.Problems {
 		fmt.Println("problem:", problem.Title)
 	}
@@ -112,7 +114,7 @@ func ExampleRetry() {
 	pool, cleanup := exampleOutbox()
 	defer cleanup()
 
-	filter := admin.Filter{State: admin.Dead, ErrorContains: "mailbox"}
+	filter := admin.Filter{State: states.Dead, ErrorContains: "mailbox"}
 	parts, err := admin.Find(ctx, pool, filter)
 	if err != nil {
 		log.Fatal(err)
@@ -142,7 +144,7 @@ func ExampleDiscard() {
 	defer cleanup()
 
 	// Choose returns an error unless event 2 is a dead letter of the subscriber "mail".
-	parts, err := admin.Choose(ctx, pool, []int64{2}, admin.Dead, "mail")
+	parts, err := admin.Choose(ctx, pool, []int64{2}, states.Dead, "mail")
 	if err != nil {
 		log.Fatal(err)
 	}

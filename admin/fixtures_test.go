@@ -7,6 +7,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -81,13 +82,13 @@ func setBits(t *testing.T, db *pgtest.DB, subscriber, where string, args ...any)
 }
 
 // eventStates returns the state of every event, by id.
-func eventStates(t *testing.T, db *pgtest.DB) map[int64]admin.State {
+func eventStates(t *testing.T, db *pgtest.DB) map[int64]states.State {
 	t.Helper()
-	list, err := admin.List(t.Context(), db.Pool, admin.Filter{State: admin.All}, admin.Page{Limit: 10_000})
+	list, err := admin.List(t.Context(), db.Pool, admin.Filter{State: states.All}, states.Page{Limit: 10_000})
 	if err != nil {
 		t.Fatal(err)
 	}
-	byID := make(map[int64]admin.State)
+	byID := make(map[int64]states.State)
 	for _, e := range list.Events {
 		byID[e.ID] = e.State
 	}
@@ -95,7 +96,7 @@ func eventStates(t *testing.T, db *pgtest.DB) map[int64]admin.State {
 }
 
 // findParts calls [admin.Find], and fails the test on an error.
-func findParts(t *testing.T, db admin.DB, f admin.Filter) []admin.Part {
+func findParts(t *testing.T, db admin.DB, f admin.Filter) []states.Part {
 	t.Helper()
 	parts, err := admin.Find(t.Context(), db, f)
 	if err != nil {
@@ -104,26 +105,26 @@ func findParts(t *testing.T, db admin.DB, f admin.Filter) []admin.Part {
 	return parts
 }
 
-// wholeEvents returns an [admin.Part] for each id that selects the event as a whole, rather than
+// wholeEvents returns an [states.Part] for each id that selects the event as a whole, rather than
 // its delivery to one subscriber.
-func wholeEvents(ids ...int64) (parts []admin.Part) {
+func wholeEvents(ids ...int64) (parts []states.Part) {
 	for _, id := range ids {
-		parts = append(parts, admin.Part{Event: id})
+		parts = append(parts, states.Part{Event: id})
 	}
 	return parts
 }
 
 // owedRows returns the deliveries in events.outbox_owed, and whether each one is due.
-func owedRows(t *testing.T, db *pgtest.DB) map[admin.Part]bool {
+func owedRows(t *testing.T, db *pgtest.DB) map[states.Part]bool {
 	t.Helper()
 	rows, err := db.Pool.Query(t.Context(), "SELECT outbox_id, subscriber, next_retry_at <= now() FROM events.outbox_owed")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer rows.Close()
-	list := make(map[admin.Part]bool)
+	list := make(map[states.Part]bool)
 	for rows.Next() {
-		var p admin.Part
+		var p states.Part
 		var due bool
 		if err := rows.Scan(&p.Event, &p.Subscriber, &due); err != nil {
 			t.Fatal(err)

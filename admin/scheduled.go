@@ -32,7 +32,7 @@ type ScheduledEvent struct {
 	DueAt time.Time `json:"due_at"`
 	// ScheduledAt is when the event was scheduled, or last rescheduled.
 	ScheduledAt time.Time `json:"scheduled_at"`
-	// AggregateType, AggregateID, AggregateKey and EventType are as in [Event].
+	// AggregateType, AggregateID, AggregateKey and EventType are as in [states.Event].
 	AggregateType string    `json:"aggregate_type"`
 	AggregateID   uuid.UUID `json:"aggregate_id"`
 	AggregateKey  string    `json:"aggregate_key,omitempty"`
@@ -127,9 +127,9 @@ type Scheduled struct {
 	// fields are then zero.
 	Readable bool
 	// Events counts all scheduled events.
-	Events Number
+	Events states.Number
 	// Overdue counts the events that are overdue, as defined in [ScheduledEvent].
-	Overdue Number
+	Overdue states.Number
 	// FirstDue is the earliest due time, or zero if no event is scheduled.
 	FirstDue time.Time
 
@@ -158,7 +158,7 @@ func countScheduled(ctx context.Context, q *eventsdb.Queries, now time.Time) (s 
 		return s, err
 	}
 
-	number := func(n int64) Number { return Number{min(n, bound), n >= bound} }
+	number := func(n int64) states.Number { return states.Number{N: min(n, bound), AtLeast: n >= bound} }
 	s.Events = number(waiting.Events + refused.Events)
 	s.Overdue = number(waiting.Overdue + refused.Events)
 	first := states.EventTime{At: pgvalue.FiniteOrZero(waiting.FirstDueAt)}

@@ -11,9 +11,11 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/search"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
-func byData(conditions ...string) admin.Query { return admin.Query{Data: conditions} }
+func byData(conditions ...string) search.Query { return search.Query{Data: conditions} }
 
 func addPayload(t *testing.T, db *pgtest.DB, payload string) int64 {
 	t.Helper()
@@ -22,9 +24,9 @@ func addPayload(t *testing.T, db *pgtest.DB, payload string) int64 {
 }
 
 // searchToEnd runs all steps of a search, and returns the matching ids in ascending order.
-func searchToEnd(t *testing.T, db *pgtest.DB, f admin.Filter, q admin.Query) (ids []int64) {
+func searchToEnd(t *testing.T, db *pgtest.DB, f admin.Filter, q search.Query) (ids []int64) {
 	t.Helper()
-	page := admin.Page{Limit: 3, Newest: true}
+	page := states.Page{Limit: 3, Newest: true}
 	for {
 		found, err := admin.Search(t.Context(), db.Pool, f, q, page)
 		if err != nil {
@@ -62,7 +64,7 @@ func TestSearchMatches(t *testing.T) {
 		addPayload(t, db, payload)
 	}
 	for _, tt := range []struct {
-		query admin.Query
+		query search.Query
 		want  []int64
 	}{
 		{byData("id=17"), []int64{1, 2, 4, 11}},
@@ -77,9 +79,9 @@ func TestSearchMatches(t *testing.T) {
 		{byData("items.sku=a"), nil},
 		{byData("*=17"), nil},
 		{byData(`"a.b"=x=y z`, `이름=""`, "hash=1e999999"), []int64{10}},
-		{admin.Query{CorrelationID: "req-1"}, []int64{1}},
-		{admin.Query{CorrelationID: "5"}, nil},
-		{admin.Query{CorrelationID: "req-12", Data: []string{"id=17"}}, []int64{2}},
+		{search.Query{CorrelationID: "req-1"}, []int64{1}},
+		{search.Query{CorrelationID: "5"}, nil},
+		{search.Query{CorrelationID: "req-12", Data: []string{"id=17"}}, []int64{2}},
 	} {
 		if got := searchToEnd(t, db, admin.Filter{}, tt.query); !slices.Equal(got, tt.want) {
 			t.Errorf("%q finds %v, want %v", tt.query, got, tt.want)
@@ -143,12 +145,12 @@ func TestSearchAgreesWithList(t *testing.T) {
 		{AggregateType: "order", AggregateID: shared, Subscriber: "stock"},
 		{AggregateID: uuid.NullUUID{UUID: uuid.Max, Valid: true}},
 	} {
-		for _, state := range admin.States {
+		for _, state := range states.States {
 			f.State = state
 			if f.Validate() != nil {
 				continue
 			}
-			list, err := admin.List(t.Context(), db.Pool, f, admin.Page{Limit: 100})
+			list, err := admin.List(t.Context(), db.Pool, f, states.Page{Limit: 100})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -184,7 +186,7 @@ func TestSearchSteps(t *testing.T) {
 		{"events", 9, 3, time.Hour, []int64{3, 3, 1}},
 		{"timeout", 9, 100, -time.Hour, []int64{1, 1, 1, 1, 1, 1, 1}},
 	} {
-		page := admin.Page{Limit: tt.page, Newest: true}
+		page := states.Page{Limit: tt.page, Newest: true}
 		reached := int64(8)
 		var ids []int64
 		for i, want := range tt.want {

@@ -10,11 +10,11 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
-// countBacklog counts the unnamed group's backlog in a new transaction.
-func countBacklog(t *testing.T, db *pgtest.DB) (b admin.Backlog, err error) {
+// countBacklog counts a group's backlog in a new transaction.
+func countBacklog(t *testing.T, db *pgtest.DB, group string) (b admin.Backlog, err error) {
 	t.Helper()
 	err = pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
-		b, err = admin.CountGroupBacklog(t.Context(), tx, "")
+		b, err = admin.CountGroupBacklog(t.Context(), tx, group)
 		return err
 	})
 	return b, err
@@ -23,7 +23,7 @@ func countBacklog(t *testing.T, db *pgtest.DB) (b admin.Backlog, err error) {
 func TestCountBacklog(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	empty, err := countBacklog(t, db)
+	empty, err := countBacklog(t, db, "")
 	if err != nil || empty.Pending+empty.Retrying+empty.Due+empty.Dead != 0 ||
 		empty.OldestPending != 0 || !empty.PendingWhole {
 		t.Errorf("got %+v, error %v", empty, err)
@@ -36,7 +36,7 @@ func TestCountBacklog(t *testing.T) {
 	oldest := addEvent(t, db, 4, "occurred_at = now() - interval '1 hour'")
 	addEvent(t, db, 5, isPending)
 
-	b, err := countBacklog(t, db)
+	b, err := countBacklog(t, db, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestCountBacklogOfSubscribers(t *testing.T) {
 	addOwedRow(t, db, dead, "crm", owedDead)
 	addOwedRow(t, db, dead, "", owedDead)
 
-	b, err := countBacklog(t, db)
+	b, err := countBacklog(t, db, "")
 	if err != nil || len(b.Subscribers) != 3 || b.Pending != 2 || b.Retrying != 1 || b.OldestPending != 0 || b.Dead != 3 {
 		t.Fatalf("got %+v, error %v", b, err)
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/operate/problem"
-	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/schema"
@@ -102,7 +101,7 @@ func (o *Overview) diagnose(f *problem.Facts) {
 	f.HasStandby = len(o.Workers.StandingBy) > 0
 	f.LastActiveAt = o.Rates.LastAt
 	f.PublishedRate = o.Rates.Published.Now()
-	f.Overdue = states.Number(o.Scheduled.Overdue)
+	f.Overdue = o.Scheduled.Overdue
 	f.FirstDue = o.Scheduled.FirstDue
 	f.ScheduledError = o.Scheduled.sampleError
 	f.TimeLeft = func(subscriber string, retryCount int) (time.Duration, bool) {
@@ -126,7 +125,7 @@ func groupFacts(g *Group) problem.Group {
 		Partitions:       g.Partitions(),
 		Subscribers:      convertAll(g.Subscribers, subscriberFacts),
 		Awaited:          convertAll(g.Awaited, awaitedFacts),
-		Lacks:            states.Number(g.Lacks),
+		Lacks:            g.Lacks,
 		Stamps:           g.Stamps,
 		OwnPoller:        g.OwnPoller,
 		BetweenRuns:      g.BetweenRuns,
@@ -154,7 +153,7 @@ func subscriberFacts(s SubscriberStatus) problem.Subscriber {
 		FailsSince:      s.FailsSince,
 		Reason:          s.Reason,
 		RateLimitStatus: s.RateLimitStatus,
-		Lacks:           states.Number(s.Lacks),
+		Lacks:           s.Lacks,
 		Missing:         s.Missing,
 		Started:         s.Started,
 		Active:          s.isActive(),
@@ -166,7 +165,7 @@ func subscriberFacts(s SubscriberStatus) problem.Subscriber {
 }
 
 func awaitedFacts(a Awaited) problem.Awaited {
-	return problem.Awaited{Subscriber: a.Subscriber, Types: a.Types, Since: a.Since, Events: states.Number(a.Events), Dropped: a.Dropped}
+	return problem.Awaited{Subscriber: a.Subscriber, Types: a.Types, Since: a.Since, Events: a.Events, Dropped: a.Dropped}
 }
 
 func (s Session) facts() problem.Worker {

@@ -25,18 +25,19 @@ type ErrorClass struct {
 	// Example is the beginning of the newest event's error, on one line.
 	Example string
 	// Parts holds one delivery for each event, newest first.
-	Parts []Part
+	Parts []states.Part
 }
 
 // FailuresByError groups a subscriber's failed deliveries by their error, largest class first.
-// state must be [Retrying] or [Dead]. Withdrawn deliveries are no failures, and are left out.
+// state must be [states.Retrying] or [states.Dead]. Withdrawn deliveries are no failures, and are
+// left out.
 //
 // It reads only the newest [FailuresAtMost] failures. complete is false if there may be older ones.
 func FailuresByError(
-	ctx context.Context, db DB, subscriber string, state State,
+	ctx context.Context, db DB, subscriber string, state states.State,
 ) (classes []ErrorClass, complete bool, err error) {
 	defer wrapError(&err, "classify failures")
-	if subscriber == "" || state != Retrying && state != Dead {
+	if subscriber == "" || state != states.Retrying && state != states.Dead {
 		return nil, false, fmt.Errorf("need a subscriber and the state retrying or dead, got %q and %q", subscriber, state)
 	}
 	f := Filter{State: state, Subscriber: subscriber}
@@ -59,10 +60,11 @@ func FailuresByError(
 	return c.classes, complete, nil
 }
 
-// Failures returns how many of the subscriber's deliveries are in state, which is [Retrying] or
-// [Dead]. Unlike the fields Failing and Dead, the result also says whether it is a lower bound.
-func (s *SubscriberStatus) Failures(state State) Number {
-	return map[State]Number{Retrying: s.failing, Dead: s.dead}[state]
+// Failures returns how many of the subscriber's deliveries are in state, which is [states.Retrying]
+// or [states.Dead]. Unlike the fields Failing and Dead, the result also says whether it is a lower
+// bound.
+func (s *SubscriberStatus) Failures(state states.State) states.Number {
+	return map[states.State]states.Number{states.Retrying: s.failing, states.Dead: s.dead}[state]
 }
 
 // errorClassifier groups failed deliveries into classes.
@@ -90,7 +92,7 @@ func (c *errorClassifier) add(e states.Event) {
 		c.byText[text] = index
 	}
 	class := &c.classes[index]
-	class.Parts = append(class.Parts, partsOf(e.ID, e.LackedBy)...)
+	class.Parts = append(class.Parts, states.PartsOf(e.ID, e.LackedBy)...)
 }
 
 // classOf returns the index of the class for an error text, and creates the class if needed.

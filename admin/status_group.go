@@ -18,11 +18,11 @@ type Group struct {
 	Subscribers []SubscriberStatus
 	// Lacks counts the events that at least one of the subscribers has yet to receive, excluding
 	// dead letters.
-	Lacks Number
+	Lacks states.Number
 	// OldestAt is when the oldest of those events occurred, or nil if there is none.
 	OldestAt *time.Time
 	// Dead counts the dead letters of the group's subscribers.
-	Dead Number
+	Dead states.Number
 	// Stamps is true if the group sets published_at, alone or together with other groups.
 	Stamps bool
 	// OwnPoller is true if the group stands for the service's own poller, and so has no Outbox
@@ -133,7 +133,7 @@ func (g *Group) HoldsBack() []string {
 	switch {
 	case g.gatesPublishedAt && (down || g.hasUnpublished):
 		return []string{"published_at", "archive"}
-	case down, g.Lacks != Number{}, g.Dead.N > 0:
+	case down, g.Lacks != states.Number{}, g.Dead.N > 0:
 		return []string{"archive"}
 	}
 	return []string{}

@@ -63,14 +63,14 @@ type Overview struct {
 	// Withdrawn counts those of Dead that an operator has withdrawn.
 	Withdrawn int64
 
-	capped map[State]bool // the states whose count stopped at the limit
+	capped map[states.State]bool // the states whose count stopped at the limit
 }
 
-// Number returns the count for state, which is [Pending], [Held], [Retrying], [Dead] or
-// [InWithdrawal].
-func (o *Overview) Number(state State) Number {
-	counts := map[State]int64{Pending: o.Pending, Held: o.Held, Retrying: o.Retrying, Dead: o.Dead, InWithdrawal: o.Withdrawn}
-	return Number{N: counts[state], AtLeast: o.capped[state]}
+// Number returns the count for state, which is [states.Pending], [states.Held], [states.Retrying],
+// [states.Dead] or [states.InWithdrawal].
+func (o *Overview) Number(state states.State) states.Number {
+	counts := map[states.State]int64{states.Pending: o.Pending, states.Held: o.Held, states.Retrying: o.Retrying, states.Dead: o.Dead, states.InWithdrawal: o.Withdrawn}
+	return states.Number{N: counts[state], AtLeast: o.capped[state]}
 }
 
 // Grouped reports whether the outbox has a named group.
@@ -88,7 +88,7 @@ const Unchecked = "Not checked here: the schema, privileges, bloat, old transact
 	"The command outbox doctor checks those."
 
 // ProblemsAtMost limits how many events [Look] examines for each state and subscriber.
-const ProblemsAtMost = 10_000
+const ProblemsAtMost = states.Limit
 
 // Verdict rates the health of an outbox, or of one of its groups, subscribers or workers.
 type Verdict string
@@ -216,36 +216,21 @@ func (o *Overview) setCounts(f *problem.Facts) {
 	o.NextRetry = t.NextRetry.TimeOrNil()
 	o.OldestAt = t.Oldest.TimeOrNil()
 
-	o.capped = map[State]bool{
-		Pending:      t.Capped,
-		Held:         f.HeldCapped(),
-		Retrying:     t.RetryingCapped,
-		Dead:         t.DeadCapped,
-		InWithdrawal: t.DeadCapped && o.Withdrawn > 0,
+	o.capped = map[states.State]bool{
+		states.Pending:      t.Capped,
+		states.Held:         f.HeldCapped(),
+		states.Retrying:     t.RetryingCapped,
+		states.Dead:         t.DeadCapped,
+		states.InWithdrawal: t.DeadCapped && o.Withdrawn > 0,
 	}
 
 	for i := range o.Groups {
 		g := &o.Groups[i]
 		if t := f.PerGroup[g.Name]; t != nil {
-			g.Lacks = Number(t.Backlog())
+			g.Lacks = t.Backlog()
 			g.OldestAt = t.Oldest.TimeOrNil()
-			g.Dead = Number{t.Dead, t.DeadCapped}
+			g.Dead = states.Number{N: t.Dead, AtLeast: t.DeadCapped}
 			g.hasUnpublished = t.BlocksPublishedAt
 		}
 	}
 }
-
-// Number is a count that may be a lower bound. This package stops counting at a limit, so that a
-// status check stays fast on a large backlog.
-type Number struct {
-	// N is the number of items that were counted.
-	N int64
-	// AtLeast is true if counting stopped at the limit, so that the real number may be higher.
-	AtLeast bool
-}
-
-// String formats the number for display, such as "1,284", or "10,000+" for a lower bound.
-func (n Number) String() string { return states.Number(n).String() }
-
-// Of formats the number with a noun, such as "1 event" or "10,000+ events". Pass the singular.
-func (n Number) Of(noun string) string { return states.Number(n).Of(noun) }

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // waitUntil polls condition, and fails the test if it is still false after 30 seconds.
@@ -104,7 +105,7 @@ func TestLook(t *testing.T) {
 		if s := o.Subscribers[0]; s.Name != "ledger" || s.Failing != 1 || s.Calls.Failed.Now() == 0 || len(s.Types) != 2 {
 			t.Errorf("%+v", s)
 		}
-		held, err := admin.List(t.Context(), db.Pool, admin.Filter{State: admin.Held}, admin.Page{Limit: 10})
+		held, err := admin.List(t.Context(), db.Pool, admin.Filter{State: states.Held}, states.Page{Limit: 10})
 		if err != nil || len(held.Events) != 1 || held.Events[0].ID != waiting || held.Events[0].BlockedBy != failing {
 			t.Errorf("got %+v, error %v", held, err)
 		}
@@ -114,13 +115,13 @@ func TestLook(t *testing.T) {
 			t.Errorf("got %+v, error %v", d, err)
 		}
 
-		parts := findParts(t, db.Pool, admin.Filter{State: admin.Retrying})
+		parts := findParts(t, db.Pool, admin.Filter{State: states.Retrying})
 		if n, err := admin.Pass(t.Context(), db.Pool, parts, admin.Order{By: "ana"}); err != nil || n != 1 {
 			t.Fatalf("got %d, error %v", n, err)
 		}
-		waitUntil(t, "the later event has passed", func() bool { return eventStates(t, db)[waiting] == admin.Published })
+		waitUntil(t, "the later event has passed", func() bool { return eventStates(t, db)[waiting] == states.Published })
 		d, err = admin.Show(t.Context(), db.Pool, failing)
-		if err != nil || d.State != admin.Dead || d.Attempts != 1 || len(d.Actions) != 1 ||
+		if err != nil || d.State != states.Dead || d.Attempts != 1 || len(d.Actions) != 1 ||
 			d.Actions[0].By != "ana" || d.Actions[0].Verb != admin.VerbPass {
 			t.Errorf("got %+v, error %v", d, err)
 		}
@@ -151,7 +152,7 @@ func TestLook(t *testing.T) {
 		}
 
 		// Pass makes the first event a dead letter, which unblocks the next event of its aggregate.
-		n, err := admin.Pass(t.Context(), db.Pool, []admin.Part{{Event: first, Subscriber: "mail"}}, admin.Order{})
+		n, err := admin.Pass(t.Context(), db.Pool, []states.Part{{Event: first, Subscriber: "mail"}}, admin.Order{})
 		if err != nil || n != 1 {
 			t.Fatalf("got %d, error %v", n, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/outbox/outbox/internal/operate/problem"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/incident"
 )
 
@@ -59,8 +60,10 @@ type Remedy struct {
 	Command string `json:"command"`
 }
 
-// HoldsNumber returns Holds and HoldsAtLeast as a [Number].
-func (p *Problem) HoldsNumber() Number { return Number{p.Holds, p.HoldsAtLeast} }
+// HoldsNumber returns Holds and HoldsAtLeast as a [states.Number].
+func (p *Problem) HoldsNumber() states.Number {
+	return states.Number{N: p.Holds, AtLeast: p.HoldsAtLeast}
+}
 
 // ErrorCount is an error text and its frequency.
 type ErrorCount struct {
@@ -129,7 +132,7 @@ func problemOf(p problem.Problem) Problem {
 		Uncounted:    p.Uncounted,
 		Remedies:     convertAll(p.Remedies, func(r problem.Remedy) Remedy { return Remedy(r) }),
 		Filter: Filter{
-			State:         State(p.Filter.State),
+			State:         p.Filter.State,
 			Subscriber:    p.Filter.Subscriber,
 			EventType:     p.Filter.EventType,
 			ErrorContains: p.Filter.ErrorContains,

@@ -125,11 +125,16 @@ func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
 				t.Errorf("%v: the list has fewer events than %+v", names, p)
 			}
 		}
-		backlog, err := countBacklog(t, db)
-		if err != nil || backlog.Dead != 3 || len(backlog.Subscribers) != len(names) {
-			t.Fatalf("got %+v, error %v", backlog, err)
+		unnamed, err := countBacklog(t, db, "")
+		if err != nil || unnamed.Dead != 3 {
+			t.Fatalf("got %+v, error %v", unnamed, err)
 		}
-		for _, s := range backlog.Subscribers {
+		ship, err := countBacklog(t, db, "ship")
+		counted := slices.Concat(unnamed.Subscribers, ship.Subscribers)
+		if err != nil || len(counted) != len(names) {
+			t.Fatalf("got %+v, error %v", counted, err)
+		}
+		for _, s := range counted {
 			if want := listed(s.Subscriber, admin.Dead); s.Dead != want {
 				t.Errorf("%s of %v: the metrics count %d dead letters, the list has %d", s.Subscriber, names, s.Dead, want)
 			}

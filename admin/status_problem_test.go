@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/group/history"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -163,21 +164,21 @@ func TestFormerSubscriber(t *testing.T) {
 	dead := addEvent(t, db, 1, isDead)
 	published := addEvent(t, db, 1, isPublished)
 
-	if got := findParts(t, db.Pool, admin.Filter{State: admin.Dead, Subscriber: "new"}); !slices.Equal(got, wholeEvents(dead)) {
+	if got := findParts(t, db.Pool, admin.Filter{State: states.Dead, Subscriber: "new"}); !slices.Equal(got, wholeEvents(dead)) {
 		t.Errorf("dead letters: %v", got)
 	}
-	got, err := admin.Choose(t.Context(), db.Pool, []int64{dead}, admin.Dead, "new")
+	got, err := admin.Choose(t.Context(), db.Pool, []int64{dead}, states.Dead, "new")
 	if !slices.Equal(got, wholeEvents(dead)) {
 		t.Errorf("chosen: %v, %v", got, err)
 	}
 
 	o := readOverview(t, db)
-	if s := o.Groups[0].Subscribers; o.Number(admin.Pending).String() != "0" || s[0].Dead != 1 ||
+	if s := o.Groups[0].Subscribers; o.Number(states.Pending).String() != "0" || s[0].Dead != 1 ||
 		s[1].Dead != 0 || !s[1].Missing || s[1].Lacks.String() != "2" {
 		t.Errorf("%d pending, %d and %d dead, the former subscriber has %s undelivered", o.Pending, s[0].Dead, s[1].Dead, s[1].Lacks)
 	}
 	d, err := admin.Show(t.Context(), db.Pool, published)
-	if err != nil || d.State != admin.Published || fmt.Sprint(d.Has, d.Lacks, d.KeptFor) != "[new] [] [old]" {
+	if err != nil || d.State != states.Published || fmt.Sprint(d.Has, d.Lacks, d.KeptFor) != "[new] [] [old]" {
 		t.Errorf("got %+v, error %v", d, err)
 	}
 }
@@ -198,10 +199,10 @@ func TestBesideALongBacklog(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if got := fmt.Sprint(o.Number(admin.Pending), o.Number(admin.Held), o.Number(admin.Retrying), o.Groups[0].Lacks, o.Groups[1].Lacks); got != "10,000+ 1 1 2 10,000+" {
+		if got := fmt.Sprint(o.Number(states.Pending), o.Number(states.Held), o.Number(states.Retrying), o.Groups[0].Lacks, o.Groups[1].Lacks); got != "10,000+ 1 1 2 10,000+" {
 			t.Error(got)
 		}
-		for f, want := range map[admin.Filter]int{{State: admin.Retrying}: 1, {State: admin.Held}: 1, {Subscriber: "bill/invoice"}: 2} {
+		for f, want := range map[admin.Filter]int{{State: states.Retrying}: 1, {State: states.Held}: 1, {Subscriber: "bill/invoice"}: 2} {
 			if n, whole, err := admin.Count(t.Context(), tx, f, 50); n != want || !whole || err != nil {
 				t.Errorf("%s: %d, %t, %v", f, n, whole, err)
 			}
@@ -217,7 +218,7 @@ func TestBesideALongBacklog(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	l, err := admin.List(t.Context(), db.Pool, admin.Filter{EventType: "none"}, admin.Page{Limit: 1})
+	l, err := admin.List(t.Context(), db.Pool, admin.Filter{EventType: "none"}, states.Page{Limit: 1})
 	if err != nil || l.Next == nil || *l.Next != admin.LookAtMost {
 		t.Errorf("a search without a match: %+v, %v", l, err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/group/history"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -260,8 +261,8 @@ func readRetrySchedules(ctx context.Context, q *eventsdb.Queries) (schedules map
 
 // attemptsLeft returns how many more attempts a delivery gets, or 0 if it is not retrying or that
 // is unknown. A scheduled retry takes place even if the limit has been lowered since.
-func (s retrySchedule) attemptsLeft(state State, retryCount int) int {
-	if state != Retrying || s.Attempts == 0 {
+func (s retrySchedule) attemptsLeft(state states.State, retryCount int) int {
+	if state != states.Retrying || s.Attempts == 0 {
 		return 0
 	}
 	return max(s.Attempts-retryCount, 1)

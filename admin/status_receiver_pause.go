@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/problem"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -58,7 +59,7 @@ func (p ReceiverPause) Remedy() Remedy {
 // FindReceiverPauses returns the pauses that would delay the deliveries in parts, sorted by
 // subscriber. Only the Subscriber of each part matters, and an empty one stands for the unnamed
 // group. A worker reports a pause within about a second. Older releases report none.
-func FindReceiverPauses(ctx context.Context, db DB, parts ...Part) (pauses []ReceiverPause, err error) {
+func FindReceiverPauses(ctx context.Context, db DB, parts ...states.Part) (pauses []ReceiverPause, err error) {
 	defer wrapError(&err, "look for pauses that receivers have requested")
 	pauses, err = readReceiverPauses(ctx, transaction.Queries(db))
 	return pausesFor(parts, pauses), err
@@ -78,10 +79,10 @@ func ReceiverPausesOfAction(ctx context.Context, db DB, action uuid.UUID) (pause
 // ReceiverPausesOfEvent is [FindReceiverPauses] for an event's outstanding deliveries, apart from
 // its dead letters.
 func ReceiverPausesOfEvent(ctx context.Context, db DB, d *Detail) ([]ReceiverPause, error) {
-	var open []Part
+	var open []states.Part
 	for _, o := range d.Outcomes {
-		if o.Outstanding != nil && o.Outstanding.State != Dead {
-			open = append(open, Part{Event: d.ID, Subscriber: o.Subscriber})
+		if o.Outstanding != nil && o.Outstanding.State != states.Dead {
+			open = append(open, states.Part{Event: d.ID, Subscriber: o.Subscriber})
 		}
 	}
 	if len(open) == 0 {
@@ -90,9 +91,9 @@ func ReceiverPausesOfEvent(ctx context.Context, db DB, d *Detail) ([]ReceiverPau
 	return FindReceiverPauses(ctx, db, open...)
 }
 
-func pausesFor(parts []Part, pauses []ReceiverPause) []ReceiverPause {
+func pausesFor(parts []states.Part, pauses []ReceiverPause) []ReceiverPause {
 	return slices.DeleteFunc(pauses, func(p ReceiverPause) bool {
-		return !slices.ContainsFunc(parts, func(part Part) bool {
+		return !slices.ContainsFunc(parts, func(part states.Part) bool {
 			return part.Subscriber == p.Subscriber || part.Subscriber == "" && p.group == ""
 		})
 	})

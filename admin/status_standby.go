@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -21,11 +22,11 @@ import (
 // The matching events are delivered when a replica with the subscription takes over. Until then,
 // the subscription does not keep them from being marked as published or archived.
 type Awaited struct {
-	Subscriber string    // the subscriber's name
-	Types      []string  // the event types that the active workers skip
-	Since      time.Time // when the events began to wait
-	Events     Number    // the number of matching events committed since then
-	Dropped    bool      // whether the subscriber has had all of these types in an earlier version
+	Subscriber string        // the subscriber's name
+	Types      []string      // the event types that the active workers skip
+	Since      time.Time     // when the events began to wait
+	Events     states.Number // the number of matching events committed since then
+	Dropped    bool          // whether the subscriber has had all of these types in an earlier version
 }
 
 // ForgetAwaited ends the wait for [Awaited] subscriptions, and returns them. Use it after

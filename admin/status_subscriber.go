@@ -47,7 +47,7 @@ type SubscriberStatus struct {
 	// Group is the name of the subscriber's group, or "" for the unnamed group.
 	Group string
 	// Lacks counts all events that the subscriber has yet to receive, excluding dead letters.
-	Lacks Number
+	Lacks states.Number
 	// Missing is true if the subscriber is registered, but the group's current or most recent
 	// workers do not run it.
 	Missing bool
@@ -71,7 +71,7 @@ type SubscriberStatus struct {
 	ownPoller     bool               // a placeholder for the service's pre-Outbox poller; see [OwnPoller]
 	down          bool               // the subscriber's group has no worker
 	betweenRuns   bool               // see [Group].BetweenRuns
-	failing, dead Number             // Failing and Dead, with their lower-bound flags
+	failing, dead states.Number      // Failing and Dead, with their lower-bound flags
 	late          *problem.LateEvent // nil unless the subscriber lags by more than problem.SlowAfter
 }
 
@@ -113,12 +113,12 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *problem.Facts
 		Failing:     t.Retrying,
 		Dead:        t.Dead,
 		Waiting:     t.Pending + t.Held,
-		Lacks:       Number(t.Backlog()),
+		Lacks:       t.Backlog(),
 		BehindSince: t.Oldest.TimeOrNil(),
 		down:        len(g.Owners) == 0 && !o.Standby,
 		betweenRuns: g.BetweenRuns,
-		failing:     Number{t.Retrying, t.RetryingCapped},
-		dead:        Number{t.Dead, t.DeadCapped},
+		failing:     states.Number{N: t.Retrying, AtLeast: t.RetryingCapped},
+		dead:        states.Number{N: t.Dead, AtLeast: t.DeadCapped},
 	}
 	s.Withdrawn = f.WithdrawnOf(m.Name)
 	s.Replaying = slices.Contains(f.Replayed, m.Name)
@@ -188,7 +188,7 @@ func locateLate(g *Group, event states.EventTime, partition int32, idle bool) *p
 }
 
 // DeadNumber returns the count of dead letters, and whether it is a lower bound.
-func (s *SubscriberStatus) DeadNumber() Number { return s.dead }
+func (s *SubscriberStatus) DeadNumber() states.Number { return s.dead }
 
 // isActive reports whether the subscriber should be handling its events now.
 func (s *SubscriberStatus) isActive() bool {
@@ -222,7 +222,7 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 	case s.late != nil:
 		return "behind", Warn
 	case s.Dead > s.Withdrawn:
-		return Number{s.Dead - s.Withdrawn, s.dead.AtLeast}.Of("dead letter"), Warn
+		return states.Number{N: s.Dead - s.Withdrawn, AtLeast: s.dead.AtLeast}.Of("dead letter"), Warn
 	case s.Dead > 0:
 		return s.dead.String() + " withdrawn", Warn
 	case s.Replaying:

@@ -7,12 +7,13 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // actOnEvents retries, resends, dead-letters ("pass") or discards the deliveries that a form lists.
-// A delivery, or [admin.Part], is one event for one subscriber. A confirmation page posts the
+// A delivery, or [states.Part], is one event for one subscriber. A confirmation page posts the
 // deliveries in "part" fields, while a button on an event's page posts only the event's "id".
 func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, error) {
 	parts, err := decodeParts(s.form["part"])
@@ -44,7 +45,7 @@ func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, 
 	return result, err
 }
 
-func (c *Console) retry(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
+func (c *Console) retry(ctx context.Context, s submission, parts []states.Part) (next string, err error) {
 	retried, err := admin.Retry(ctx, c.cfg.DB, parts, s.order)
 	if err != nil {
 		return "", explainInterruption(err, retried.Parts)
@@ -59,7 +60,7 @@ func (c *Console) retry(ctx context.Context, s submission, parts []admin.Part) (
 	return pageAfter(parts, retried.Parts, progressLink(retried.Action, s.subscriber))
 }
 
-func (c *Console) pass(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
+func (c *Console) pass(ctx context.Context, s submission, parts []states.Part) (next string, err error) {
 	passed, err := admin.PassUndelivered(ctx, c.cfg.DB, parts, s.order)
 	if err != nil {
 		return "", explainInterruption(err, passed)
@@ -67,7 +68,7 @@ func (c *Console) pass(ctx context.Context, s submission, parts []admin.Part) (n
 	return pageAfter(parts, passed, deadLettersLink(s.form))
 }
 
-func (c *Console) discard(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
+func (c *Console) discard(ctx context.Context, s submission, parts []states.Part) (next string, err error) {
 	if count := len(eventIDs(parts)); count > 1 {
 		if err := s.checkTyped(strconv.Itoa(count)); err != nil {
 			return "", err
@@ -92,7 +93,7 @@ func explainInterruption(err error, changed int) error {
 
 // pageAfter returns the URL to show after an action: the event's page if parts belong to a single
 // event, and summary otherwise. It returns [errChanged] if the action changed no delivery.
-func pageAfter(parts []admin.Part, changed int, summary string) (string, error) {
+func pageAfter(parts []states.Part, changed int, summary string) (string, error) {
 	switch {
 	case changed == 0:
 		return "", errChanged

@@ -3,7 +3,7 @@ package console
 import (
 	"net/url"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // listParam carries the query of a list through an action, so that the operator returns to that
@@ -41,7 +41,7 @@ func listBehind(v url.Values) url.Values {
 func backLink(v url.Values, firstEvent int64) string {
 	switch {
 	case v.Has("error-class"):
-		return "failures?" + classQuery(v.Get("subscriber"), admin.State(v.Get("state")), v.Get("error-class"))
+		return "failures?" + classQuery(v.Get("subscriber"), states.State(v.Get("state")), v.Get("error-class"))
 	case len(v["id"]) == 1 && !v.Has(listParam):
 		return eventLink(firstEvent)
 	}
@@ -51,8 +51,8 @@ func backLink(v url.Values, firstEvent int64) string {
 // deadLettersLink returns the URL of the dead letters that match the list behind an action.
 func deadLettersLink(v url.Values) string {
 	list := listBehind(v)
-	if list.Get("state") != string(admin.InWithdrawal) {
-		list.Set("state", string(admin.Dead))
+	if list.Get("state") != string(states.InWithdrawal) {
+		list.Set("state", string(states.Dead))
 	}
 	return "events?" + list.Encode()
 }

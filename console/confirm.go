@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/once"
 )
 
@@ -37,13 +38,13 @@ type confirmPage struct {
 
 // sample is one of the events that a page lists to illustrate an action.
 type sample struct {
-	admin.Event
+	states.Event
 	Error string
 }
 
 // sampleOf returns e with the given subscriber's last error. If subscriber is empty, it uses the
 // event's own error, or else the first error of any subscriber.
-func sampleOf(e admin.Event, subscriber string) sample {
+func sampleOf(e states.Event, subscriber string) sample {
 	s := sample{Event: e, Error: e.LastError}
 	for _, delivery := range e.LackedBy {
 		switch subscriber {

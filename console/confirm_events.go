@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -111,9 +112,9 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 
 // listSamples lists the oldest of the count selected events. Each is shown with the error of its
 // first delivery in parts.
-func (p *confirmPage) listSamples(verb admin.Verb, oldest []admin.Event, parts []admin.Part, count int64) {
+func (p *confirmPage) listSamples(verb admin.Verb, oldest []states.Event, parts []states.Part, count int64) {
 	for _, e := range oldest {
-		first := slices.IndexFunc(parts, func(part admin.Part) bool { return part.Event == e.ID })
+		first := slices.IndexFunc(parts, func(part states.Part) bool { return part.Event == e.ID })
 		s := sampleOf(e, parts[first].Subscriber)
 		if verb == admin.VerbResend {
 			s.Error = "" // Any error is outdated, or belongs to another subscriber.
@@ -151,7 +152,7 @@ type actionObject struct {
 	subscriber    string // empty for all subscribers
 }
 
-func newActionObject(first admin.Event, count int64, subscriber string) actionObject {
+func newActionObject(first states.Event, count int64, subscriber string) actionObject {
 	if count == 1 {
 		name := fmt.Sprintf("%s %d", first.EventType, first.ID)
 		return actionObject{count: count, name: name, theyAre: "It is", them: "it", subscriber: subscriber}
@@ -223,7 +224,7 @@ func (p *confirmPage) warnOfFailures(o *admin.Overview, subscriber string) {
 }
 
 // warnOfUnserved adds a warning if the subscriber of any of parts would not be called.
-func (c *Console) warnOfUnserved(ctx context.Context, parts []admin.Part, p *confirmPage) error {
+func (c *Console) warnOfUnserved(ctx context.Context, parts []states.Part, p *confirmPage) error {
 	var params eventsdb.CountUnservedParams
 	for _, part := range parts {
 		params.Ids = append(params.Ids, part.Event)
@@ -240,14 +241,14 @@ func (c *Console) warnOfUnserved(ctx context.Context, parts []admin.Part, p *con
 // describeOthers explains how an action for one subscriber affects the other subscribers. A failure
 // that is stored in the event's own row, rather than per subscriber, applies to the whole unnamed
 // group. That group may have gained subscribers since the failure.
-func (p *confirmPage) describeOthers(o *admin.Overview, parts []admin.Part) {
+func (p *confirmPage) describeOthers(o *admin.Overview, parts []states.Part) {
 	var unnamed []string
 	for _, s := range o.Subscribers {
 		if s.Group == "" && !s.Missing {
 			unnamed = append(unnamed, s.Name)
 		}
 	}
-	inRow := slices.ContainsFunc(parts, func(part admin.Part) bool { return part.Subscriber == "" })
+	inRow := slices.ContainsFunc(parts, func(part states.Part) bool { return part.Subscriber == "" })
 	switch {
 	case inRow && len(unnamed) > 1:
 		p.Warnings = append(p.Warnings, "A failure here was recorded for the whole event. So the action applies to each of these "+

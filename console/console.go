@@ -9,7 +9,7 @@
 // reach the handler can read the events.
 //
 // Pages are rendered on the server from the results of package admin, and use its terms. A delivery
-// (admin.Part) is one event for one subscriber. An action is a change that an operator requests,
+// (states.Part) is one event for one subscriber. An action is a change that an operator requests,
 // such as a retry. The overview is the status report of the whole outbox.
 package console
 

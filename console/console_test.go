@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -122,7 +123,7 @@ func hidden(body string) url.Values {
 	return v
 }
 
-func (s *site) state(t *testing.T, id int64) admin.State {
+func (s *site) state(t *testing.T, id int64) states.State {
 	t.Helper()
 	events, err := admin.Read(t.Context(), s.db.Pool, []int64{id})
 	if err != nil {
@@ -233,7 +234,7 @@ func TestActions(t *testing.T) {
 		page := s.shows(t, fmt.Sprintf("confirm?do=discard&id=%d&id=%d", first, second))
 		wantNumbers(t, page, heading, "2")
 		form := hidden(page)
-		if code, _ := s.request(t, "POST", "act", form); code != http.StatusBadRequest || s.state(t, first) != admin.Dead {
+		if code, _ := s.request(t, "POST", "act", form); code != http.StatusBadRequest || s.state(t, first) != states.Dead {
 			t.Errorf("without the number: %d, %s", code, s.state(t, first))
 		}
 		form.Set("typed", "2")
@@ -288,11 +289,11 @@ func TestAttacks(t *testing.T) {
 		id := s.add(t, "Paid", dead)
 		form := url.Values{"do": {"retry"}, "id": {fmt.Sprint(id)}}
 		for _, header := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site"}, {"Origin", "https://evil.example"}, {"Origin", "null"}} {
-			if code, _ := s.request(t, "POST", "act", form, header...); code != http.StatusForbidden || s.state(t, id) != admin.Dead {
+			if code, _ := s.request(t, "POST", "act", form, header...); code != http.StatusForbidden || s.state(t, id) != states.Dead {
 				t.Errorf("%s: %d, %s", header, code, s.state(t, id))
 			}
 		}
-		if code, _ := s.request(t, "POST", "act", form, "Sec-Fetch-Site", "same-origin"); code != http.StatusOK || s.state(t, id) != admin.Retrying {
+		if code, _ := s.request(t, "POST", "act", form, "Sec-Fetch-Site", "same-origin"); code != http.StatusOK || s.state(t, id) != states.Retrying {
 			t.Errorf("the same origin: %d, %s", code, s.state(t, id))
 		}
 	})
@@ -309,7 +310,7 @@ func TestAttacks(t *testing.T) {
 				t.Errorf("%s: %d %s", method, code, body)
 			}
 		}
-		if s.state(t, id) != admin.Dead {
+		if s.state(t, id) != states.Dead {
 			t.Error("it was retried")
 		}
 	})

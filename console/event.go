@@ -14,16 +14,17 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // eventPage shows one event: its state for each subscriber, its history and its payload.
 type eventPage struct {
 	layout
 	*admin.Detail
-	ShownState  admin.State  // see [shownState]
-	StateDetail string       // the text that follows the state in the header
-	Waiting     admin.Number // the number of later events that this event blocks
-	WaitingFor  string       // the subscribers for which they are blocked; empty for all
+	ShownState  states.State  // see [shownState]
+	StateDetail string        // the text that follows the state in the header
+	Waiting     states.Number // the number of later events that this event blocks
+	WaitingFor  string        // the subscribers for which they are blocked; empty for all
 	Rows        []deliveryRow
 	Unconcerned []deliveryRow // the subscribers that are folded into one line
 	ForAll      eventActions  // the buttons that apply to all subscribers
@@ -59,7 +60,7 @@ type attempt struct{ State, Name, Error, Text string }
 
 // neighbour is an event that is related to the page's event, by aggregate or by causation.
 type neighbour struct {
-	admin.Event
+	states.Event
 	Href  string // empty for the page's own event
 	At    template.HTML
 	Depth int // the indentation in the causation chain
@@ -96,8 +97,8 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 		layout: layout{Title: fmt.Sprintf("%s %d", d.EventType, d.ID), Section: "Events", Now: time.Now().UTC()},
 		Detail: d,
 	}
-	isFinal := d.State == admin.Published || d.State == admin.Dead
-	hasOpenDelivery := slices.ContainsFunc(d.LackedBy, func(l admin.Lack) bool { return l.State != admin.Dead })
+	isFinal := d.State == states.Published || d.State == states.Dead
+	hasOpenDelivery := slices.ContainsFunc(d.LackedBy, func(l states.Delivery) bool { return l.State != states.Dead })
 	if !isFinal || hasOpenDelivery {
 		p.RefreshSeconds = 5
 	}
@@ -132,27 +133,27 @@ func (p *eventPage) summarise() {
 	p.WaitingFor = strings.Join(blockedSubscribers, ", ")
 
 	switch d.State {
-	case admin.Retrying:
+	case states.Retrying:
 		if len(d.LackedBy) == 0 {
 			p.Waiting.N = d.LaterWaiting
 		}
 		p.StateDetail = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
-	case admin.Dead:
+	case states.Dead:
 		if len(inEventState) > 0 {
 			p.StateDetail = "for " + strings.Join(inEventState, ", ") + ". "
 		}
 		if p.Waiting.N == 0 {
 			p.StateDetail += "It blocks no other event."
 		}
-	case admin.Published:
+	case states.Published:
 		if d.Delivered() != nil {
 			p.StateDetail = "after " + words.Duration(d.PublishedAt.Sub(d.OccurredAt)) + "."
 		}
-	case admin.Held:
+	case states.Held:
 		p.StateDetail = fmt.Sprintf("behind event %d, which is retrying.", d.BlockedBy)
-	case admin.Pending:
+	case states.Pending:
 		p.StateDetail = "for " + words.Duration(p.Now.Sub(d.OccurredAt)) + "."
-	case admin.Waiting:
+	case states.Waiting:
 		p.StateDetail = "for " + strings.Join(inEventState, ", ") + "."
 	}
 }
@@ -222,8 +223,8 @@ func (p *eventPage) buildTimeline() {
 // unrecordedFailures returns steps for failures that are known only from a stored last error,
 // because the attempt history has no entry for them.
 func unrecordedFailures(d *admin.Detail) (steps []timelineStep) {
-	rowFailure := admin.Lack{Attempts: d.Attempts, LastError: d.LastError}
-	for i, l := range append([]admin.Lack{rowFailure}, d.LackedBy...) {
+	rowFailure := states.Delivery{Attempts: d.Attempts, LastError: d.LastError}
+	for i, l := range append([]states.Delivery{rowFailure}, d.LackedBy...) {
 		isEventRow := i == 0
 		recorded := slices.ContainsFunc(d.Failures, func(f admin.Failure) bool {
 			return isEventRow || f.Subscriber == l.Subscriber
@@ -253,29 +254,29 @@ var actionTitles = map[admin.Verb]string{
 // addUpcomingSteps appends the outstanding deliveries to the timeline: first the next attempts in
 // order of time, then the waiting deliveries, then the dead letters.
 func (p *eventPage) addUpcomingSteps() {
-	var timed []admin.Lack
+	var timed []states.Delivery
 	var waiting, dead []timelineStep
 	outstanding := p.LackedBy
-	if len(outstanding) == 0 && p.State != admin.Published && p.State != admin.Pending {
-		outstanding = []admin.Lack{{State: p.State, NextRetryAt: p.NextRetryAt, Behind: p.BlockedBy, Withdrawal: p.Withdrawal}}
+	if len(outstanding) == 0 && p.State != states.Published && p.State != states.Pending {
+		outstanding = []states.Delivery{{State: p.State, NextRetryAt: p.NextRetryAt, Behind: p.BlockedBy, Withdrawal: p.Withdrawal}}
 	}
 	for _, l := range outstanding {
 		switch {
 		case l.Withdrawal != nil:
 			dead = append(dead, timelineStep{Kind: "last", Text: "Withdrawn from " + cmp.Or(l.Subscriber, "its subscribers")})
-		case l.State == admin.Dead && l.Subscriber != "":
+		case l.State == states.Dead && l.Subscriber != "":
 			dead = append(dead, timelineStep{Kind: "last", Text: "Dead for " + l.Subscriber})
-		case l.State == admin.Dead && p.Unclaimed():
+		case l.State == states.Dead && p.Unclaimed():
 			text := "Nobody subscribes to this type, in any group. A worker that subscribes to it receives the event when it starts. " +
 				"To ignore the type, " + words.HowToIgnoreAType
 			dead = append(dead, timelineStep{Kind: "last", Text: text})
-		case l.State == admin.Dead:
+		case l.State == states.Dead:
 			dead = append(dead, timelineStep{Kind: "last", Text: "Dead. It is not retried automatically"})
 		case l.Behind != 0 && l.Subscriber == "":
 			waiting = append(waiting, timelineStep{Kind: "next", Text: fmt.Sprintf("Held behind event %d", l.Behind)})
 		case l.Behind != 0:
 			waiting = append(waiting, timelineStep{Kind: "next", Text: fmt.Sprintf("%s gets it after event %d", l.Subscriber, l.Behind)})
-		case l.State == admin.Waiting:
+		case l.State == states.Waiting:
 			waiting = append(waiting, timelineStep{Kind: "next", Text: l.Subscriber + " has not received it yet"})
 		default:
 			l.NextRetryAt = cmp.Or(l.NextRetryAt, &p.Now)
@@ -283,7 +284,7 @@ func (p *eventPage) addUpcomingSteps() {
 		}
 	}
 
-	slices.SortStableFunc(timed, func(a, b admin.Lack) int { return a.NextRetryAt.Compare(*b.NextRetryAt) })
+	slices.SortStableFunc(timed, func(a, b states.Delivery) int { return a.NextRetryAt.Compare(*b.NextRetryAt) })
 	for _, l := range timed {
 		p.Timeline = append(p.Timeline, p.nextAttempt(l.Subscriber, *l.NextRetryAt))
 	}
@@ -303,7 +304,7 @@ func (p *eventPage) nextAttempt(subscriber string, at time.Time) timelineStep {
 
 // listNeighbours fills in the other events of the aggregate, and the causation chain.
 func (p *eventPage) listNeighbours(a admin.Around) {
-	view := func(e admin.Event, depth int) neighbour {
+	view := func(e states.Event, depth int) neighbour {
 		n := neighbour{Event: e, At: clockTime(e.OccurredAt, p.Now), Depth: depth}
 		n.State = shownState(e)
 		if e.ID != p.ID {

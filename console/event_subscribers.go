@@ -10,6 +10,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // deliveryRow shows, on an event's page, the outcome of the event for one subscriber.
@@ -38,10 +40,10 @@ func (a *eventActions) offer(text string, verb admin.Verb) {
 }
 
 // offerRemedies adds the buttons for a failed delivery. waiting counts the events that it blocks.
-func (a *eventActions) offerRemedies(state admin.State, waiting admin.Number) {
+func (a *eventActions) offerRemedies(state states.State, waiting states.Number) {
 	a.Retry = "Retry now"
 	switch {
-	case state == admin.Dead:
+	case state == states.Dead:
 		a.offer("Discard…", admin.VerbDiscard)
 	case waiting.N > 0:
 		a.offer("Dead-letter to unblock "+waiting.Of("event")+"…", admin.VerbPass)
@@ -51,21 +53,21 @@ func (a *eventActions) offerRemedies(state admin.State, waiting admin.Number) {
 }
 
 // answerStyles holds the icon, label and sort rank for each answer to "was it delivered?".
-var answerStyles = map[admin.Answer]struct {
+var answerStyles = map[delivery.Answer]struct {
 	icon, word string
 	rank       int
 }{
-	admin.AnswerOutstanding:   {rank: 0}, // The icon and label come from the delivery's state.
-	admin.AnswerDiscarded:     {"dead", "Discarded", 1},
-	admin.AnswerDelivered:     {"well", "Delivered", 2},
-	admin.AnswerUnknown:       {"warn", "Unknown", 3},
-	admin.AnswerNotSubscribed: {"none", "Not subscribed", 4},
+	delivery.Outstanding:   {rank: 0}, // The icon and label come from the delivery's state.
+	delivery.Discarded:     {"dead", "Discarded", 1},
+	delivery.Delivered:     {"well", "Delivered", 2},
+	delivery.Unknown:       {"warn", "Unknown", 3},
+	delivery.NotSubscribed: {"none", "Not subscribed", 4},
 }
 
 // listSubscribers adds a row for each subscriber. Outstanding deliveries come first. Subscribers
 // that did not get the event, and cannot be sent it, are folded.
 func (p *eventPage) listSubscribers() {
-	outcomes := slices.SortedStableFunc(slices.Values(p.Outcomes), func(a, b admin.Outcome) int {
+	outcomes := slices.SortedStableFunc(slices.Values(p.Outcomes), func(a, b delivery.Outcome) int {
 		return cmp.Compare(answerStyles[a.Answer].rank, answerStyles[b.Answer].rank)
 	})
 	for _, o := range outcomes {
@@ -78,8 +80,8 @@ func (p *eventPage) listSubscribers() {
 			row.Note = p.progressOf(o)
 		}
 		if o.Withdrawal != nil {
-			row.Icon = string(admin.InWithdrawal)
-			row.Answer = stateLabel(admin.InWithdrawal)
+			row.Icon = string(states.InWithdrawal)
+			row.Answer = stateLabel(states.InWithdrawal)
 			row.Note = "by " + o.Withdrawal.By + ", action " + o.Withdrawal.Action.String()
 		}
 		switch {
@@ -88,15 +90,15 @@ func (p *eventPage) listSubscribers() {
 			row.Actions.offer("Discard…", admin.VerbDiscard)
 		case o.Failed():
 			row.Error = o.Outstanding.LastError
-			row.Actions.offerRemedies(o.Outstanding.State, admin.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
+			row.Actions.offerRemedies(o.Outstanding.State, states.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
 		case o.Outstanding != nil:
 			row.Actions.offer("Dead-letter…", admin.VerbPass)
-		case o.CanResend && o.Answer == admin.AnswerNotSubscribed:
+		case o.CanResend && o.Answer == delivery.NotSubscribed:
 			row.Actions.offer("Send…", admin.VerbResend)
 		case o.CanResend:
 			row.Actions.offer("Resend…", admin.VerbResend)
 		}
-		if o.Answer == admin.AnswerNotSubscribed && !o.CanResend {
+		if o.Answer == delivery.NotSubscribed && !o.CanResend {
 			p.Unconcerned = append(p.Unconcerned, row)
 		} else {
 			p.Rows = append(p.Rows, row)
@@ -109,7 +111,7 @@ func (p *eventPage) listSubscribers() {
 }
 
 // progressOf describes an outstanding delivery.
-func (p *eventPage) progressOf(o admin.Outcome) string {
+func (p *eventPage) progressOf(o delivery.Outcome) string {
 	var notes []string
 	l := o.Outstanding
 	if o.Failed() && l.Attempts > 0 {
@@ -151,7 +153,7 @@ func (p *eventPage) offerForAll() {
 	// That subscriber's row already has the buttons.
 	case p.Unclaimed():
 		p.ForAll.offer("Discard…", admin.VerbDiscard)
-	case p.State == admin.Retrying || p.State == admin.Dead:
+	case p.State == states.Retrying || p.State == states.Dead:
 		p.ForAll.offerRemedies(p.State, p.Waiting)
 	case resendable > 1:
 		p.ForAll.offer("Resend to all…", admin.VerbResend)

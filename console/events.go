@@ -14,6 +14,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/search"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // eventsPage lists the events that match a filter or a search.
@@ -32,7 +34,7 @@ type eventsPage struct {
 	// tab is selected.
 	OnlyUndelivered bool
 
-	Query     admin.Query
+	Query     search.Query
 	Steps     []button // the links that continue or restart a search
 	ShowHints bool     // whether to explain the syntax of the search box
 
@@ -59,7 +61,7 @@ type eventsPage struct {
 // tab selects the events in one state.
 type tab struct {
 	Name, Count, Href string
-	State             admin.State
+	State             states.State
 }
 
 // menuOption is an option of a select element.
@@ -67,7 +69,7 @@ type menuOption struct{ Value, Name string }
 
 // eventRow is one event in the list. Its Attempts and BlockedBy cover all subscribers.
 type eventRow struct {
-	admin.Event
+	states.Event
 	MaxAttempts int
 	Next        template.HTML // the time of the next retry
 	Error       string
@@ -116,7 +118,7 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 		Query:            search,
 		SelectionActions: listActions[f.State],
 		ListQuery:        listQuery(v).Encode(),
-		MixedStates:      f.State == admin.All || f.State == admin.Unpublished,
+		MixedStates:      f.State == states.All || f.State == states.Unpublished,
 		Filtered:         f != admin.Filter{State: f.State} || !search.IsZero(),
 		OldestFirst:      v.Get("order") == "oldest",
 	}
@@ -153,8 +155,8 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 	}
 
 	// If the outbox has a single subscriber, filtering by it also lists delivered events.
-	delivered := slices.ContainsFunc(p.Rows, func(e eventRow) bool { return e.State == admin.Published })
-	p.OnlyUndelivered = f.Subscriber != "" && f.State == admin.All && !delivered
+	delivered := slices.ContainsFunc(p.Rows, func(e eventRow) bool { return e.State == states.Published })
+	p.OnlyUndelivered = f.Subscriber != "" && f.State == states.All && !delivered
 	return c.render(w, "events", status, p)
 }
 
@@ -169,7 +171,7 @@ func (p *eventsPage) fillMenus(o *admin.Overview) {
 	subscribers := []string{p.Filter.Subscriber}
 	for _, s := range o.Subscribers {
 		types = append(types, s.Types...)
-		if p.Filter.State != admin.Published { // Published events cannot be filtered by subscriber.
+		if p.Filter.State != states.Published { // Published events cannot be filtered by subscriber.
 			subscribers = append(subscribers, s.Name)
 		}
 	}
@@ -187,7 +189,7 @@ func menuOf(names []string) []string {
 // last id of the previous page, and "before" is the first id of the next page.
 func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.Values) error {
 	newest := !p.OldestFirst
-	page := admin.Page{Limit: pageSize, Newest: newest}
+	page := states.Page{Limit: pageSize, Newest: newest}
 	backwards := false
 	if id, err := strconv.ParseInt(v.Get("after"), 10, 64); err == nil {
 		page.After = &id
@@ -246,14 +248,14 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 }
 
 // reversed returns the page that begins where list has ended, and runs in the other direction.
-func reversed(page admin.Page, list admin.Listing) admin.Page {
+func reversed(page states.Page, list admin.Listing) states.Page {
 	switch {
 	case list.Next == nil:
-		return admin.Page{Newest: !page.Newest}
+		return states.Page{Newest: !page.Newest}
 	case page.Newest:
-		return admin.Page{After: new(*list.Next - 1)}
+		return states.Page{After: new(*list.Next - 1)}
 	}
-	return admin.Page{Newest: true, After: new(*list.Next + 1)}
+	return states.Page{Newest: true, After: new(*list.Next + 1)}
 }
 
 // count fills in the number of matching events. It skips the "All" and "Published" tabs, where
@@ -264,7 +266,7 @@ func (p *eventsPage) count(r *http.Request, c *Console, complete bool) error {
 		order = "oldest first"
 	}
 	p.Shown = words.Count(int64(len(p.Rows))) + " shown, " + order
-	if p.Filter.State == admin.All || p.Filter.State == admin.Published {
+	if p.Filter.State == states.All || p.Filter.State == states.Published {
 		p.Match = "events, " + order
 		return nil
 	}
@@ -305,7 +307,7 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool)
 	if n == 0 && complete {
 		p.Tabs[selected].Count = ""
 	}
-	noun := map[admin.State]string{admin.Retrying: "retry", admin.Dead: "dead letter", admin.InWithdrawal: "dead letter"}[p.Filter.State]
+	noun := map[states.State]string{states.Retrying: "retry", states.Dead: "dead letter", states.InWithdrawal: "dead letter"}[p.Filter.State]
 	if noun == "" || !complete {
 		return nil
 	}
@@ -326,11 +328,11 @@ type listAction struct {
 }
 
 // listActions holds the actions that the list of each state offers.
-var listActions = map[admin.State][]listAction{
-	admin.Retrying:     {{"Retry", admin.VerbRetry}},
-	admin.Dead:         {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
-	admin.InWithdrawal: {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
-	admin.Published:    {{"Resend", admin.VerbResend}},
+var listActions = map[states.State][]listAction{
+	states.Retrying:     {{"Retry", admin.VerbRetry}},
+	states.Dead:         {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
+	states.InWithdrawal: {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
+	states.Published:    {{"Resend", admin.VerbResend}},
 }
 
 // offerBulk adds the actions on all events that match. A filter cannot select events to resend, or
@@ -341,7 +343,7 @@ func (p *eventsPage) offerBulk() {
 		suffix = " this event…"
 	}
 	for _, action := range p.SelectionActions {
-		getsBack := action.Verb == admin.VerbRetry && p.Filter.State == admin.InWithdrawal
+		getsBack := action.Verb == admin.VerbRetry && p.Filter.State == states.InWithdrawal
 		if action.Verb != admin.VerbResend && !getsBack {
 			b := filterButton(action.Text+suffix, action.Verb, p.Filter)
 			b.Href += "&" + listParam + "=" + url.QueryEscape(p.ListQuery)
@@ -354,7 +356,7 @@ func (p *eventsPage) offerBulk() {
 // its limit, so that further events may match.
 func (p *eventsPage) explainEmpty(more bool) {
 	everywhere := filterParams(p.Filter)
-	everywhere.Set("state", string(admin.All))
+	everywhere.Set("state", string(states.All))
 	switch {
 	case more:
 		p.EmptyTitle = "Nothing found so far"
@@ -363,20 +365,20 @@ func (p *eventsPage) explainEmpty(more bool) {
 	case p.Filtered:
 		p.EmptyTitle = "Nothing matches"
 		p.EmptyText = "There are no " + p.Filter.String() + "."
-		if p.Filter.State != admin.All {
+		if p.Filter.State != states.All {
 			p.EmptyButtons = []button{{Text: "Search in all states", Href: "events?" + everywhere.Encode()}}
 		}
 	default:
-		p.EmptyTitle = map[admin.State]string{
-			admin.Pending:   "No event is pending",
-			admin.Held:      "No event is held",
-			admin.Retrying:  "No event is retrying",
-			admin.Dead:      "There are no dead letters",
-			admin.Published: "There are no published events",
+		p.EmptyTitle = map[states.State]string{
+			states.Pending:   "No event is pending",
+			states.Held:      "No event is held",
+			states.Retrying:  "No event is retrying",
+			states.Dead:      "There are no dead letters",
+			states.Published: "There are no published events",
 		}[p.Filter.State]
 		p.EmptyTitle = cmp.Or(p.EmptyTitle, "There are no events")
 		p.EmptyText = "Events appear here while they are in this state."
-		if p.Filter.State == admin.All {
+		if p.Filter.State == states.All {
 			p.EmptyText = "The outbox has no events."
 		}
 	}
@@ -384,14 +386,14 @@ func (p *eventsPage) explainEmpty(more bool) {
 
 // viewRow condenses the deliveries of e into one row. It shows the highest attempt count, the first
 // error and the earliest retry.
-func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
+func viewRow(e states.Event, o *admin.Overview, now time.Time) eventRow {
 	v := eventRow{
 		Event:       e,
 		Error:       e.LastError,
 		MaxAttempts: o.Rates.MaxAttempts(),
 		BlockedText: "waits for",
 	}
-	if e.State == admin.Published {
+	if e.State == states.Published {
 		v.Error = ""
 	}
 
@@ -424,35 +426,35 @@ func viewRow(e admin.Event, o *admin.Overview, now time.Time) eventRow {
 				v.Error = l.Subscriber + ": " + l.LastError
 			}
 		}
-		if l.State == admin.Retrying && (next == nil || l.NextRetryAt != nil && l.NextRetryAt.Before(*next)) {
+		if l.State == states.Retrying && (next == nil || l.NextRetryAt != nil && l.NextRetryAt.Before(*next)) {
 			next = l.NextRetryAt
 		}
 	}
 
-	if e.State == admin.Waiting && v.BlockedBy == 0 {
+	if e.State == states.Waiting && v.BlockedBy == 0 {
 		v.Error = "not yet delivered to " + strings.Join(undelivered, ", ")
 	}
-	if e.State == admin.Retrying {
+	if e.State == states.Retrying {
 		v.Next = timeUntil(next, now)
 	}
-	if e.State != admin.Held && e.State != admin.Waiting {
+	if e.State != states.Held && e.State != states.Waiting {
 		v.BlockedBy = 0
 	}
 	return v
 }
 
 func tabsOf(o *admin.Overview) []tab {
-	tabs := []tab{{Name: "All", Href: "events", State: admin.All}}
+	tabs := []tab{{Name: "All", Href: "events", State: states.All}}
 	for _, t := range backlogOf(o) {
 		if t.None {
 			t.Count = ""
 		}
 		tabs = append(tabs, tab{Name: t.Name, Count: t.Count, Href: t.Href, State: t.State})
 	}
-	if n := o.Number(admin.InWithdrawal); n.N > 0 {
-		tabs = append(tabs, tab{Name: "Withdrawn", Count: n.String(), Href: "events?state=withdrawn", State: admin.InWithdrawal})
+	if n := o.Number(states.InWithdrawal); n.N > 0 {
+		tabs = append(tabs, tab{Name: "Withdrawn", Count: n.String(), Href: "events?state=withdrawn", State: states.InWithdrawal})
 	}
-	return append(tabs, tab{Name: "Published", Href: "events?state=published", State: admin.Published})
+	return append(tabs, tab{Name: "Published", Href: "events?state=published", State: states.Published})
 }
 
 // redirect responds with 303 See Other. Unlike http.Redirect it keeps the URL relative, so that the

@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // filterParams encodes f as query parameters, which are named after the flags of `outbox events
@@ -45,7 +46,7 @@ func filterButton(text string, verb admin.Verb, f admin.Filter) button {
 
 // aggregateLink returns the URL that lists all events of an aggregate, such as order/17.
 func aggregateLink(name string) string {
-	return "events?" + url.Values{"state": {string(admin.All)}, "aggregate": {name}}.Encode()
+	return "events?" + url.Values{"state": {string(states.All)}, "aggregate": {name}}.Encode()
 }
 
 // noLimit matches an empty or zero duration. A filter accepts that as "no limit", while the parser
@@ -64,7 +65,7 @@ func parseActionFilter(v url.Values) (admin.Filter, error) {
 // parseListFilter parses the query parameters of a list, except those that [parseSearch] handles.
 func parseListFilter(v url.Values) (f admin.Filter, err error) {
 	f = admin.Filter{
-		State:         cmp.Or(admin.State(v.Get("state")), admin.All),
+		State:         cmp.Or(states.State(v.Get("state")), states.All),
 		EventType:     v.Get("type"),
 		Subscriber:    v.Get("subscriber"),
 		ErrorContains: strings.TrimSpace(v.Get("error-contains")),

@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // overviewPage shows whether the outbox is healthy, and suggests a remedy for each problem.
@@ -53,18 +54,18 @@ type button struct {
 // tile shows one backlog figure, such as the number of events in a state.
 type tile struct {
 	Name, Href, Count, Note string
-	State                   admin.State
+	State                   states.State
 	None                    bool // whether the count is zero
 }
 
 // countTile returns the tile for a subscriber's n events in a state. An empty subscriber means any.
-func countTile(name, subscriber string, state admin.State, n admin.Number, note string) tile {
+func countTile(name, subscriber string, state states.State, n states.Number, note string) tile {
 	t := tile{
 		Name:  name,
 		State: state,
 		Href:  deliveriesLink(subscriber, state),
 		Count: n.String(),
-		None:  n == admin.Number{},
+		None:  n == states.Number{},
 	}
 	if !t.None {
 		t.Note = note
@@ -204,7 +205,7 @@ func viewProblem(q admin.Problem) problemView {
 func eventLink(id int64) string { return fmt.Sprintf("event?id=%d", id) }
 
 func backlogOf(o *admin.Overview) []tile {
-	newTile := func(state admin.State, note string) tile {
+	newTile := func(state states.State, note string) tile {
 		n := o.Number(state)
 		if n.N == 0 {
 			note = ""
@@ -225,10 +226,10 @@ func backlogOf(o *admin.Overview) []tile {
 		pending = "oldest from " + words.Clock(*o.OldestAt, o.At)
 	}
 	return []tile{
-		newTile(admin.Pending, pending),
-		newTile(admin.Held, "behind a retrying event"),
-		newTile(admin.Retrying, next),
-		newTile(admin.Dead, "to retry or discard"),
+		newTile(states.Pending, pending),
+		newTile(states.Held, "behind a retrying event"),
+		newTile(states.Retrying, next),
+		newTile(states.Dead, "to retry or discard"),
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // encodeParts encodes deliveries (pairs of event and subscriber) as form values, so that an action
@@ -15,7 +15,7 @@ import (
 //
 // There is one value for each subscriber: its escaped name, followed by delta-encoded event ids.
 // "mail 100 1 2" stands for the events 100, 101 and 103.
-func encodeParts(parts []admin.Part) (texts []string) {
+func encodeParts(parts []states.Part) (texts []string) {
 	bySubscriber := make(map[string][]byte)
 	last := make(map[string]int64)
 	var names []string
@@ -33,7 +33,7 @@ func encodeParts(parts []admin.Part) (texts []string) {
 }
 
 // decodeParts is the inverse of [encodeParts].
-func decodeParts(texts []string) (parts []admin.Part, err error) {
+func decodeParts(texts []string) (parts []states.Part, err error) {
 	for _, text := range texts {
 		fields := strings.Split(text, " ")
 		subscriber, err := url.QueryUnescape(fields[0])
@@ -47,7 +47,7 @@ func decodeParts(texts []string) (parts []admin.Part, err error) {
 				return nil, err
 			}
 			id += delta
-			parts = append(parts, admin.Part{Event: id, Subscriber: subscriber})
+			parts = append(parts, states.Part{Event: id, Subscriber: subscriber})
 		}
 	}
 	return parts, nil
@@ -55,7 +55,7 @@ func decodeParts(texts []string) (parts []admin.Part, err error) {
 
 // eventIDs returns the distinct event ids of parts, in ascending order. An event can have one part
 // for each subscriber.
-func eventIDs(parts []admin.Part) []int64 {
+func eventIDs(parts []states.Part) []int64 {
 	ids := make([]int64, len(parts))
 	for i, part := range parts {
 		ids[i] = part.Event

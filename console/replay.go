@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -103,7 +104,7 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 	if s.PausedAt != nil {
 		p.Effects = append(p.Effects, s.Name+" is paused, so the events wait until an operator resumes it.")
 	}
-	p.Pauses, err = admin.FindReceiverPauses(ctx, c.cfg.DB, admin.Part{Subscriber: s.Name})
+	p.Pauses, err = admin.FindReceiverPauses(ctx, c.cfg.DB, states.Part{Subscriber: s.Name})
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // repeatedWrites is the warning for an action that delivers events a second time.
@@ -17,7 +18,7 @@ const repeatedWrites = "Handlers run again and repeat their writes, such as book
 type recipient struct{ Name, Events string }
 
 // recipientsOf counts the events of each subscriber in parts, sorted by name.
-func recipientsOf(parts []admin.Part) (recipients []recipient) {
+func recipientsOf(parts []states.Part) (recipients []recipient) {
 	events := make(map[string]int64)
 	for _, part := range parts {
 		events[part.Subscriber]++
@@ -30,7 +31,7 @@ func recipientsOf(parts []admin.Part) (recipients []recipient) {
 
 // askResend names every subscriber in parts, however many there are. skipped counts the selected
 // events that nobody will get.
-func (p *confirmPage) askResend(o actionObject, parts []admin.Part, skipped int) {
+func (p *confirmPage) askResend(o actionObject, parts []states.Part, skipped int) {
 	p.Recipients = recipientsOf(parts)
 	to := p.Recipients[0].Name
 	if len(p.Recipients) > 1 {
@@ -68,9 +69,9 @@ func (c *Console) explainNoRecipients(ctx context.Context, ids []int64, p *confi
 
 // resend queues the deliveries that the confirmation has named. A request that names no subscriber
 // at all, as from a script, reaches every subscriber of the events.
-func (c *Console) resend(ctx context.Context, s submission, parts []admin.Part) (next string, err error) {
+func (c *Console) resend(ctx context.Context, s submission, parts []states.Part) (next string, err error) {
 	var resent admin.Resent
-	hasWholeEvent := slices.ContainsFunc(parts, func(part admin.Part) bool { return part.Subscriber == "" })
+	hasWholeEvent := slices.ContainsFunc(parts, func(part states.Part) bool { return part.Subscriber == "" })
 	if hasWholeEvent || s.subscriber != "" {
 		resent, err = admin.Resend(ctx, c.cfg.DB, eventIDs(parts), s.subscriber, s.order)
 	} else {

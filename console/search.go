@@ -10,6 +10,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/search"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // menusMaxAge is the cache lifetime of the overview on a search page. It can be long, because that
@@ -17,8 +19,8 @@ import (
 const menusMaxAge = 5 * time.Minute
 
 // parseSearch parses the query parameters that turn a list into a search. It ignores empty fields.
-func parseSearch(v url.Values) admin.Query {
-	q := admin.Query{CorrelationID: strings.TrimSpace(v.Get("correlation-id"))}
+func parseSearch(v url.Values) search.Query {
+	q := search.Query{CorrelationID: strings.TrimSpace(v.Get("correlation-id"))}
 	for _, condition := range v["data"] {
 		if strings.TrimSpace(condition) != "" {
 			q.Data = append(q.Data, condition)
@@ -29,7 +31,7 @@ func parseSearch(v url.Values) admin.Query {
 
 // searchLink returns the URL that starts a search at the newest event. consented is true if the
 // user has agreed that the payload search is logged.
-func searchLink(f admin.Filter, q admin.Query, consented bool) string {
+func searchLink(f admin.Filter, q search.Query, consented bool) string {
 	v := filterParams(f)
 	v["data"] = q.Data
 	if q.CorrelationID != "" {
@@ -42,7 +44,7 @@ func searchLink(f admin.Filter, q admin.Query, consented bool) string {
 }
 
 // listCommand returns the CLI command that lists or searches from the start of page.
-func listCommand(f admin.Filter, q admin.Query, page admin.Page) string {
+func listCommand(f admin.Filter, q search.Query, page states.Page) string {
 	line := "outbox events list" + filterFlags(f)
 	for _, condition := range q.Data {
 		line += words.Flag("data", condition)
@@ -64,7 +66,7 @@ func listCommand(f admin.Filter, q admin.Query, page admin.Page) string {
 // A match reveals part of a payload, so a search in the data obeys [Config.Payloads]. A search for
 // a correlation id does not, because an event's page shows that id to every user.
 func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v url.Values) (int, error) {
-	page := admin.Page{Limit: pageSize, Newest: true}
+	page := states.Page{Limit: pageSize, Newest: true}
 	if id, err := strconv.ParseInt(v.Get("after"), 10, 64); err == nil {
 		page.After = &id
 	}
@@ -148,7 +150,7 @@ func (p *eventsPage) keepSearchInTabs(consented bool) {
 	for i := range p.Tabs {
 		f := p.Filter
 		f.State = p.Tabs[i].State
-		if f.State == admin.Published {
+		if f.State == states.Published {
 			f.Subscriber = ""
 		}
 		p.Tabs[i].Href = searchLink(f, p.Query, consented)
@@ -160,7 +162,7 @@ func (p *eventsPage) keepSearchInTabs(consented bool) {
 // search for a correlation id. Some correlation ids have that form, such as AWS's Root=1-….
 func (p *eventsPage) offerAsCorrelationID(v url.Values) {
 	if v.Has("find") && len(p.Query.Data) > 0 {
-		link := searchLink(p.Filter, admin.Query{CorrelationID: v.Get("find")}, false)
+		link := searchLink(p.Filter, search.Query{CorrelationID: v.Get("find")}, false)
 		p.EmptyButtons = append(p.EmptyButtons, button{Text: "Search as a correlation id", Href: link})
 	}
 }

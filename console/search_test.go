@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 const (
@@ -131,7 +131,7 @@ func TestActionOnSearchTakesOnlyItsMatches(t *testing.T) {
 	form := hidden(s.shows(t, "confirm?do=retry&id=1&"+kimSearch))
 	form.Set("do", "retry")
 	s.request(t, "POST", "act", form)
-	if s.state(t, match) == admin.Dead || s.state(t, other) != admin.Dead {
+	if s.state(t, match) == states.Dead || s.state(t, other) != states.Dead {
 		t.Errorf("the match is %s, and the other event %s", s.state(t, match), s.state(t, other))
 	}
 	var record string

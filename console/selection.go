@@ -11,15 +11,16 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // maxActionParts limits the number of deliveries that a filter selects for one action.
 const maxActionParts = 50_000
 
-// selection holds the deliveries that an action applies to. A delivery, or [admin.Part], is one
+// selection holds the deliveries that an action applies to. A delivery, or [states.Part], is one
 // event for one subscriber.
 type selection struct {
-	parts     []admin.Part
+	parts     []states.Part
 	byFilter  bool
 	limitedTo string // "oldest" or "newest" if a limit may have cut off further matches
 	about     string // a description of the selection, for the audit record
@@ -28,11 +29,11 @@ type selection struct {
 }
 
 // statesFor lists the delivery states to which each action applies.
-var statesFor = map[admin.Verb][]admin.State{
-	admin.VerbRetry:   {admin.Retrying, admin.Dead},
-	admin.VerbDiscard: {admin.Dead},
-	admin.VerbPass:    {admin.Retrying},
-	admin.VerbResend:  {admin.Published},
+var statesFor = map[admin.Verb][]states.State{
+	admin.VerbRetry:   {states.Retrying, states.Dead},
+	admin.VerbDiscard: {states.Dead},
+	admin.VerbPass:    {states.Retrying},
+	admin.VerbResend:  {states.Published},
 }
 
 // choose resolves the query parameters v to deliveries. It selects by error class or by event ids
@@ -61,7 +62,7 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 	if err != nil {
 		return selection{}, &pageError{http.StatusBadRequest, "Invalid filter", err.Error()}
 	}
-	discardsWithdrawn := verb == admin.VerbDiscard && f.State == admin.InWithdrawal
+	discardsWithdrawn := verb == admin.VerbDiscard && f.State == states.InWithdrawal
 	if !slices.Contains(statesFor[verb], f.State) && !discardsWithdrawn || verb == admin.VerbResend {
 		return selection{}, &pageError{
 			status: http.StatusBadRequest,
@@ -78,7 +79,7 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 	if len(s.parts) == maxActionParts {
 		s.limitedTo = "oldest"
 	}
-	if verb == admin.VerbRetry && f.State == admin.Dead {
+	if verb == admin.VerbRetry && f.State == states.Dead {
 		s.skipped, err = c.skippedByFilter(ctx, f)
 	}
 	if discardsWithdrawn {
@@ -92,7 +93,7 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 }
 
 func (c *Console) chooseByError(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {
-	f := admin.Filter{State: admin.State(v.Get("state")), Subscriber: v.Get("subscriber")}
+	f := admin.Filter{State: states.State(v.Get("state")), Subscriber: v.Get("subscriber")}
 	if !slices.Contains(statesFor[verb], f.State) {
 		return selection{}, &pageError{
 			status: http.StatusBadRequest,
@@ -113,8 +114,8 @@ func (c *Console) chooseByError(ctx context.Context, verb admin.Verb, v url.Valu
 
 // partsByID returns the deliveries of the given events to which verb applies. If subscriber is not
 // empty, it returns only that subscriber's deliveries. It fails if any event has no such delivery.
-func (c *Console) partsByID(ctx context.Context, verb admin.Verb, ids []string, subscriber string) ([]admin.Part, error) {
-	var parts []admin.Part
+func (c *Console) partsByID(ctx context.Context, verb admin.Verb, ids []string, subscriber string) ([]states.Part, error) {
+	var parts []states.Part
 	for _, text := range ids {
 		id, err := parseEventID(text)
 		if err != nil {
@@ -129,9 +130,9 @@ func (c *Console) partsByID(ctx context.Context, verb admin.Verb, ids []string, 
 	return parts, nil
 }
 
-func (c *Console) partsOf(ctx context.Context, verb admin.Verb, id int64, subscriber string) ([]admin.Part, error) {
+func (c *Console) partsOf(ctx context.Context, verb admin.Verb, id int64, subscriber string) ([]states.Part, error) {
 	if verb == admin.VerbResend && subscriber == "" {
-		return []admin.Part{{Event: id}}, nil // The caller looks up the recipients.
+		return []states.Part{{Event: id}}, nil // The caller looks up the recipients.
 	}
 	if verb == admin.VerbPass && subscriber != "" {
 		parts, err := admin.ChooseUndelivered(ctx, c.cfg.DB, []int64{id}, subscriber)
@@ -140,7 +141,7 @@ func (c *Console) partsOf(ctx context.Context, verb admin.Verb, id int64, subscr
 		}
 		return parts, err
 	}
-	var parts []admin.Part
+	var parts []states.Part
 	var mismatch *admin.StateError
 	for _, state := range statesFor[verb] {
 		found, err := admin.Choose(ctx, c.cfg.DB, []int64{id}, state, subscriber)

@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // subscriberPage shows one subscriber's lag, failures, event types and replicas.
@@ -100,8 +101,8 @@ func replicasServing(g admin.Group, subscriber string) []admin.Replica {
 }
 
 func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
-	lag := countTile("Lag", s.Name, admin.Unpublished, s.Lacks, "events, excluding dead letters")
-	lag.State = admin.Pending
+	lag := countTile("Lag", s.Name, states.Unpublished, s.Lacks, "events, excluding dead letters")
+	lag.State = states.Pending
 	age := tile{Name: "Oldest", State: lag.State, Href: lag.Href + "&order=oldest", Count: "none", None: true}
 	if s.BehindSince != nil {
 		age.Count = words.Duration(now.Sub(*s.BehindSince))
@@ -111,8 +112,8 @@ func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
 	return []tile{
 		lag,
 		age,
-		countTile("Retrying", s.Name, admin.Retrying, s.Failures(admin.Retrying), "retried automatically"),
-		countTile("Dead", s.Name, admin.Dead, s.Failures(admin.Dead), "to retry or discard"),
+		countTile("Retrying", s.Name, states.Retrying, s.Failures(states.Retrying), "retried automatically"),
+		countTile("Dead", s.Name, states.Dead, s.Failures(states.Dead), "to retry or discard"),
 	}
 }
 
@@ -135,7 +136,7 @@ func subscriberVitals(s subscriberRow) []vital {
 
 // deliveriesLink returns the URL that lists the events in the given state for a subscriber. An
 // empty subscriber means any subscriber.
-func deliveriesLink(subscriber string, state admin.State) string {
+func deliveriesLink(subscriber string, state states.State) string {
 	return "events?" + filterParams(admin.Filter{State: state, Subscriber: subscriber}).Encode()
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // maxErrorClasses is the number of error classes that a subscriber's page shows for each state. An
@@ -17,7 +18,7 @@ const maxErrorClasses = 10
 
 // failureTable lists a subscriber's failures in one state, with a row for each error class.
 type failureTable struct {
-	State admin.State
+	State states.State
 	Rows  []failureRow
 	Note  string // a remark on the failures that the rows omit
 	All   string // the link to all failures in the state
@@ -31,8 +32,8 @@ var onlyNewestFailures = "Only the newest failures are grouped by error, up to "
 
 func (c *Console) failureTables(ctx context.Context, s *admin.SubscriberStatus) ([]failureTable, error) {
 	var tables []failureTable
-	for _, state := range []admin.State{admin.Retrying, admin.Dead} {
-		if s.Failures(state) == (admin.Number{}) {
+	for _, state := range []states.State{states.Retrying, states.Dead} {
+		if s.Failures(state) == (states.Number{}) {
 			continue
 		}
 		classes, complete, err := admin.FailuresByError(ctx, c.cfg.DB, s.Name, state)
@@ -43,7 +44,7 @@ func (c *Console) failureTables(ctx context.Context, s *admin.SubscriberStatus) 
 		for _, class := range classes[:min(maxErrorClasses, len(classes))] {
 			row := failureRow{
 				Error:  class.Example,
-				Events: admin.Number{N: int64(len(class.Parts)), AtLeast: !complete}.Of("event"),
+				Events: states.Number{N: int64(len(class.Parts)), AtLeast: !complete}.Of("event"),
 				Href:   "failures?" + classQuery(s.Name, state, class.ID),
 			}
 			table.Rows = append(table.Rows, row)
@@ -61,15 +62,15 @@ func (c *Console) failureTables(ctx context.Context, s *admin.SubscriberStatus) 
 
 // classQuery returns the query string that identifies an error class. A substring filter could not
 // do that, because one error text can contain another.
-func classQuery(subscriber string, state admin.State, id string) string {
+func classQuery(subscriber string, state states.State, id string) string {
 	return url.Values{"subscriber": {subscriber}, "state": {string(state)}, "error-class": {id}}.Encode()
 }
 
 // findClass returns the error class that the parameters of [classQuery] identify. complete is false
 // if only the newest failures were classified.
 func (c *Console) findClass(ctx context.Context, v url.Values) (class admin.ErrorClass, complete bool, err error) {
-	state := admin.State(v.Get("state"))
-	if v.Get("subscriber") == "" || state != admin.Retrying && state != admin.Dead {
+	state := states.State(v.Get("state"))
+	if v.Get("subscriber") == "" || state != states.Retrying && state != states.Dead {
 		return class, false, &pageError{
 			status: http.StatusBadRequest,
 			title:  "Invalid filter",
@@ -96,7 +97,7 @@ func (c *Console) findClass(ctx context.Context, v url.Values) (class admin.Erro
 type failuresPage struct {
 	layout
 	Subscriber    string
-	State         admin.State
+	State         states.State
 	Error, Note   string
 	Buttons       []button
 	Rows          []sample
@@ -117,7 +118,7 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 	p := &failuresPage{
 		layout:     layout{Title: count + " with this error", Section: "Overview"},
 		Subscriber: v.Get("subscriber"),
-		State:      admin.State(v.Get("state")),
+		State:      states.State(v.Get("state")),
 		Error:      class.Example,
 	}
 	if !complete {
@@ -125,7 +126,7 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 	}
 	self := classQuery(p.Subscriber, p.State, class.ID)
 	giveUp := button{Text: "Dead-letter " + count + "…", Href: "confirm?do=pass&" + self}
-	if p.State == admin.Dead {
+	if p.State == states.Dead {
 		giveUp = button{Text: "Discard " + count + "…", Href: "confirm?do=discard&" + self}
 	}
 	p.Conflict = conflictWarning(v)
@@ -139,7 +140,7 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		parts = slices.DeleteFunc(parts, func(part admin.Part) bool { return part.Event >= after })
+		parts = slices.DeleteFunc(parts, func(part states.Part) bool { return part.Event >= after })
 		p.Newest = "failures?" + self
 	}
 	if len(parts) > pageSize {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // templateFuncs are the formatting functions that templates can call.
@@ -33,17 +34,17 @@ var templateFuncs = template.FuncMap{
 }
 
 // stateLabels holds the display name of each event state.
-var stateLabels = map[admin.State]string{
-	admin.Pending:      "Pending",
-	admin.Held:         "Held",
-	admin.Waiting:      "Waiting",
-	admin.Retrying:     "Retrying",
-	admin.Dead:         "Dead",
-	admin.Published:    "Published",
-	admin.InWithdrawal: "Withdrawn",
+var stateLabels = map[states.State]string{
+	states.Pending:      "Pending",
+	states.Held:         "Held",
+	states.Waiting:      "Waiting",
+	states.Retrying:     "Retrying",
+	states.Dead:         "Dead",
+	states.Published:    "Published",
+	states.InWithdrawal: "Withdrawn",
 }
 
-func stateLabel(s admin.State) string { return stateLabels[s] }
+func stateLabel(s states.State) string { return stateLabels[s] }
 
 // shortID abbreviates a UUID. It keeps both ends, because version 7 UUIDs share their prefix.
 func shortID(id fmt.Stringer) string {
@@ -111,8 +112,8 @@ var iconShapes = map[string]string{
 // it.
 func icon(state any) template.HTML {
 	name := fmt.Sprint(state)
-	if name == string(admin.Waiting) {
-		name = string(admin.Pending)
+	if name == string(states.Waiting) {
+		name = string(states.Pending)
 	}
 	return template.HTML(`<svg class="icon ` + name + `" viewBox="0 0 16 16" aria-hidden="true">` + iconShapes[name] + `</svg>`)
 }

@@ -5,25 +5,27 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // shownState is like e.State, but tells an event whose dead letters are all withdrawn from a
 // failure.
-func shownState(e admin.Event) admin.State {
-	hasFailed := func(l admin.Lack) bool { return l.State == admin.Dead && l.Withdrawal == nil }
+func shownState(e states.Event) states.State {
+	hasFailed := func(l states.Delivery) bool { return l.State == states.Dead && l.Withdrawal == nil }
 	isWithdrawn := e.Withdrawal != nil || len(e.LackedBy) > 0 && !slices.ContainsFunc(e.LackedBy, hasFailed)
-	if e.State == admin.Dead && isWithdrawn {
-		return admin.InWithdrawal
+	if e.State == states.Dead && isWithdrawn {
+		return states.InWithdrawal
 	}
 	return e.State
 }
 
-func withdrawnBy(w *admin.Withdrawal) string { return "withdrawn by " + w.By }
+func withdrawnBy(w *reasons.Withdrawal) string { return "withdrawn by " + w.By }
 
 // failuresFirst moves the withdrawn deliveries to the end, so that they hide no error.
-func failuresFirst(all []admin.Lack) []admin.Lack {
-	var others, withdrawn []admin.Lack
+func failuresFirst(all []states.Delivery) []states.Delivery {
+	var others, withdrawn []states.Delivery
 	for _, l := range all {
 		if l.Withdrawal != nil {
 			withdrawn = append(withdrawn, l)
@@ -40,16 +42,16 @@ const howToGetBack = " To get those back, select them one by one, or use the com
 // skippedByFilter returns a sentence that counts the withdrawn matches of f, or "" if there are
 // none.
 func (c *Console) skippedByFilter(ctx context.Context, f admin.Filter) (string, error) {
-	f.State = admin.InWithdrawal
+	f.State = states.InWithdrawal
 	n, complete, err := admin.Count(ctx, c.cfg.DB, f, admin.ProblemsAtMost)
 	if err != nil || n == 0 {
 		return "", err
 	}
-	return "The retry skips " + admin.Number{N: int64(n), AtLeast: !complete}.Of("withdrawn event") + "." + howToGetBack, nil
+	return "The retry skips " + states.Number{N: int64(n), AtLeast: !complete}.Of("withdrawn event") + "." + howToGetBack, nil
 }
 
 // warnOfWithdrawn warns if the operator has picked deliveries that are withdrawn.
-func (c *Console) warnOfWithdrawn(ctx context.Context, parts []admin.Part, p *confirmPage) error {
+func (c *Console) warnOfWithdrawn(ctx context.Context, parts []states.Part, p *confirmPage) error {
 	withdrawn, err := admin.FindWithdrawals(ctx, c.cfg.DB, parts)
 	if len(withdrawn) > 0 {
 		p.Warnings = append(p.Warnings, "This sends "+words.Quantity(int64(len(withdrawn)), "event")+" that an operator has withdrawn.")

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // addWithdrawn adds a delivered event, a dead letter, and two events that bo has withdrawn.
@@ -12,7 +13,7 @@ func (s *site) addWithdrawn(t *testing.T) {
 	s.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('mail', '{*}')")
 	s.add(t, "Paid", "published_at = now()")
 	s.add(t, "Paid", dead)
-	parts := []admin.Part{{Event: s.add(t, "Wrong", ""), Subscriber: "mail"}, {Event: s.add(t, "Wrong", ""), Subscriber: "mail"}}
+	parts := []states.Part{{Event: s.add(t, "Wrong", ""), Subscriber: "mail"}, {Event: s.add(t, "Wrong", ""), Subscriber: "mail"}}
 	if _, err := admin.Withdraw(t.Context(), s.db.Pool, parts, admin.WithdrawOptions{Order: admin.Order{By: "bo"}}); err != nil {
 		t.Fatal(err)
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -305,7 +306,7 @@ func TestRoles(t *testing.T) {
 			conn := connectAs(t, server, database, role, "")
 			_, err := admin.Look(ctx, conn)
 			_, _, err2 := admin.Catalogue(ctx, conn)
-			_, err3 := admin.List(ctx, conn, admin.Filter{}, admin.Page{Limit: 10})
+			_, err3 := admin.List(ctx, conn, admin.Filter{}, states.Page{Limit: 10})
 			d, err4 := admin.Show(ctx, conn, id)
 			_, err5 := admin.UnseenTypes(ctx, conn)
 			exec(t, conn, "SELECT * FROM events.outbox_failures")
@@ -325,13 +326,13 @@ func TestRoles(t *testing.T) {
 	t.Run("the operator archives, redrives and discards, and can do nothing else", func(t *testing.T) {
 		id := publish()
 		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id IN (%d, %d)", id, publish()))
-		found := func() []admin.Part {
-			return must(admin.Find(ctx, operator, admin.Filter{State: admin.Dead, NewerThan: time.Hour}))(t)
+		found := func() []states.Part {
+			return must(admin.Find(ctx, operator, admin.Filter{State: states.Dead, NewerThan: time.Hour}))(t)
 		}
 		if _, err := admin.Show(ctx, operator, id); err != nil {
 			t.Error(err)
 		}
-		if done, err := admin.Retry(ctx, operator, []admin.Part{{Event: id}}, admin.Order{}); err != nil || done.Parts != 1 {
+		if done, err := admin.Retry(ctx, operator, []states.Part{{Event: id}}, admin.Order{}); err != nil || done.Parts != 1 {
 			t.Errorf("Retry = %+v, %v, want the one dead letter", done, err)
 		}
 		if n, err := admin.Discard(ctx, operator, found(), admin.CopyLines(io.Discard), admin.Order{}); err != nil || n == 0 {
@@ -353,18 +354,18 @@ func TestRoles(t *testing.T) {
 		// This onward row makes all events of the aggregate undelivered for the subscriber.
 		exec(t, owner, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 			SELECT id, 'analytics', aggregate_type, aggregate_id, true FROM events.outbox ORDER BY id LIMIT 1`)
-		if done, err := admin.Retry(ctx, operator, []admin.Part{{Event: owed, Subscriber: "mail"}}, admin.Order{}); err != nil || done.Parts != 1 {
+		if done, err := admin.Retry(ctx, operator, []states.Part{{Event: owed, Subscriber: "mail"}}, admin.Order{}); err != nil || done.Parts != 1 {
 			t.Errorf("Retry = %+v, %v, want the one dead letter of mail", done, err)
 		}
-		if n, err := admin.Discard(ctx, operator, []admin.Part{{Event: owed, Subscriber: "crm"}}, admin.CopyLines(io.Discard), admin.Order{}); err != nil || n != 1 {
+		if n, err := admin.Discard(ctx, operator, []states.Part{{Event: owed, Subscriber: "crm"}}, admin.CopyLines(io.Discard), admin.Order{}); err != nil || n != 1 {
 			t.Errorf("Discard = %d, %v, want the one dead letter of crm", n, err)
 		}
 		retrying := publish()
 		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE id = %d", retrying))
-		if n, err := admin.Pass(ctx, operator, []admin.Part{{Event: retrying}}, admin.Order{}); err != nil || n != 1 {
+		if n, err := admin.Pass(ctx, operator, []states.Part{{Event: retrying}}, admin.Order{}); err != nil || n != 1 {
 			t.Errorf("Pass = %d, %v, want the one event in retry", n, err)
 		}
-		if n, err := admin.PassUndelivered(ctx, operator, []admin.Part{{Event: publish(), Subscriber: "mail"}}, admin.Order{}); err != nil || n != 1 {
+		if n, err := admin.PassUndelivered(ctx, operator, []states.Part{{Event: publish(), Subscriber: "mail"}}, admin.Order{}); err != nil || n != 1 {
 			t.Errorf("PassUndelivered = %d, %v, want the one pending event", n, err)
 		}
 		if _, err := admin.Resend(ctx, operator, []int64{owed}, "", admin.Order{}); err != nil {
@@ -433,7 +434,7 @@ func TestRoles(t *testing.T) {
 		if _, err := queries.SchemaVersion(ctx); err != nil {
 			t.Error(err)
 		}
-		if _, err := admin.List(ctx, viewer, admin.Filter{}, admin.Page{Limit: 10}); err != nil {
+		if _, err := admin.List(ctx, viewer, admin.Filter{}, states.Page{Limit: 10}); err != nil {
 			t.Error(err)
 		}
 		appeared := must(queries.AppearedEvents(ctx, eventsdb.AppearedEventsParams{FirstIds: []int64{id}, LastIds: []int64{id}, PageSize: 10}))(t)

@@ -45,7 +45,7 @@ var agedScenarios = []agedScenario{
 		o.start("billing", aged.Subscribers)
 		o.must(first.stop())
 		for range 10 {
-			o.await(delivery{"billing", "invoices", o.publish(aged.Placed)}, 1)
+			o.await(agedDelivery{"billing", "invoices", o.publish(aged.Placed)}, 1)
 		}
 	}},
 	{"once", 1, (*oldOutbox).drainAll},
@@ -57,7 +57,7 @@ var agedScenarios = []agedScenario{
 			WHERE subscriber = 'search/index' AND next_retry_at = 'infinity'`).Scan(&id))
 		_, err := admin.Retry(o.t.Context(), operator, []admin.Part{{Event: id, Subscriber: "search/index"}}, admin.Order{})
 		o.must(err)
-		o.await(delivery{"search", "index", id}, 1)
+		o.await(agedDelivery{"search", "index", id}, 1)
 	}},
 	{"replay", 2, func(o *oldOutbox) {
 		id := o.publish(aged.Placed)
@@ -65,7 +65,7 @@ var agedScenarios = []agedScenario{
 		o.startAll()
 		_, err := admin.Replay(o.t.Context(), o.connect(), "billing/ledger", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
 		o.must(err)
-		o.await(delivery{"billing", "ledger", id}, 2)
+		o.await(agedDelivery{"billing", "ledger", id}, 2)
 	}},
 	{"status", 0, func(o *oldOutbox) {
 		overview, err := admin.Look(o.t.Context(), o.connect())
@@ -78,15 +78,15 @@ var agedScenarios = []agedScenario{
 	{"a dropped type", 1, func(o *oldOutbox) { retype(o, aged.Paid, aged.Paid) }},
 	{"a new group", 0, func(o *oldOutbox) {
 		o.start("reports", []aged.Subscriber{{Group: "reports", Name: "daily", Type: aged.Placed}})
-		o.await(delivery{"reports", "daily", o.publish(aged.Placed)}, 1)
+		o.await(agedDelivery{"reports", "daily", o.publish(aged.Placed)}, 1)
 	}},
 	{"a subscriber that a deploy adds", 1, func(o *oldOutbox) {
 		old := o.start("billing", aged.Subscribers)
 		o.start("billing", append(slices.Clone(aged.Subscribers), aged.Subscriber{Group: "billing", Name: "dunning", Type: aged.Placed}))
 		id := o.publish(aged.Placed)
-		o.await(delivery{"billing", "invoices", id}, 1)
+		o.await(agedDelivery{"billing", "invoices", id}, 1)
 		o.must(old.stop())
-		o.await(delivery{"billing", "dunning", id}, 1)
+		o.await(agedDelivery{"billing", "dunning", id}, 1)
 	}},
 }
 
@@ -96,7 +96,7 @@ func retype(o *oldOutbox, subscription, eventType string) {
 	subscribers := slices.Clone(aged.Subscribers)
 	subscribers[slices.IndexFunc(subscribers, func(s aged.Subscriber) bool { return s.Name == "trends" })].Type = subscription
 	o.start("search", subscribers)
-	o.await(delivery{"search", "trends", o.publish(eventType)}, 1)
+	o.await(agedDelivery{"search", "trends", o.publish(eventType)}, 1)
 }
 
 // TestCostDoesNotGrowWithHistory runs the same scenarios on two old outboxes, of which one has ten

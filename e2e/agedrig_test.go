@@ -27,16 +27,16 @@ type oldOutbox struct {
 	workers    []*running
 
 	mu  sync.Mutex
-	got map[delivery]int // the number of times each delivery happened
+	got map[agedDelivery]int // the number of times each delivery happened
 }
 
-type delivery struct {
+type agedDelivery struct {
 	group, subscriber string
 	id                int64
 }
 
 func newOldOutbox(t *testing.T, events int) *oldOutbox {
-	o := &oldOutbox{t: t, db: pgtest.Database(t), got: make(map[delivery]int)}
+	o := &oldOutbox{t: t, db: pgtest.Database(t), got: make(map[agedDelivery]int)}
 	for _, table := range []string{"outbox", "outbox_owed", "outbox_mark", "outbox_subscriber"} {
 		// Autovacuum would distort the counters.
 		o.db.Exec(t, "ALTER TABLE events."+table+" SET (autovacuum_enabled = off)")
@@ -88,7 +88,7 @@ func (o *oldOutbox) subscribe(group string, subscribers []aged.Subscriber) func(
 			o.must(w.Subscribe(s.Type, s.Name, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 				o.mu.Lock()
 				defer o.mu.Unlock()
-				o.got[delivery{group, s.Name, e.ID}]++
+				o.got[agedDelivery{group, s.Name, e.ID}]++
 				return nil
 			})))
 		}
@@ -124,7 +124,7 @@ func (o *oldOutbox) publish(eventType string) int64 {
 }
 
 // await waits until delivery d has happened exactly the given number of times.
-func (o *oldOutbox) await(d delivery, times int) {
+func (o *oldOutbox) await(d agedDelivery, times int) {
 	o.t.Helper()
 	pgtest.Eventually(o.t, func() error {
 		o.mu.Lock()
@@ -139,7 +139,7 @@ func (o *oldOutbox) await(d delivery, times int) {
 // awaitAll waits until each group has received the event with the given id.
 func (o *oldOutbox) awaitAll(id int64) {
 	o.t.Helper()
-	for _, d := range []delivery{{"", "mail", id}, {"billing", "invoices", id}, {"search", "index", id}} {
+	for _, d := range []agedDelivery{{"", "mail", id}, {"billing", "invoices", id}, {"search", "index", id}} {
 		o.await(d, 1)
 	}
 }

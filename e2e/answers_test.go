@@ -14,12 +14,14 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/migrations"
 )
 
 // answerLetters abbreviates the answers for a row of events.
-var answerLetters = map[admin.Answer]string{
-	admin.AnswerDelivered: "D", admin.AnswerNotSubscribed: "-", admin.AnswerOutstanding: "o", admin.AnswerDiscarded: "x", admin.AnswerUnknown: "?",
+var answerLetters = map[delivery.Answer]string{
+	delivery.Delivered: "D", delivery.NotSubscribed: "-", delivery.Outstanding: "o", delivery.Discarded: "x", delivery.Unknown: "?",
 }
 
 func (p *programs) must(err error) {
@@ -60,7 +62,7 @@ func (p *programs) runOnce(group string, subscriptions ...string) {
 }
 
 // checkedOutcomes returns an event's outcomes, and fails if one contradicts what the handlers saw.
-func (p *programs) checkedOutcomes(id int64) []admin.Outcome {
+func (p *programs) checkedOutcomes(id int64) []delivery.Outcome {
 	p.t.Helper()
 	d, err := admin.Show(p.t.Context(), p.db.Pool, id)
 	if errors.Is(err, admin.ErrNotFound) {
@@ -72,10 +74,10 @@ func (p *programs) checkedOutcomes(id int64) []admin.Outcome {
 	for _, o := range d.Outcomes {
 		local := o.Subscriber[strings.Index(o.Subscriber, "/")+1:]
 		handled := slices.Contains(p.first[local][d.AggregateID], id)
-		if o.Answer == admin.AnswerDelivered && !handled || o.Answer == admin.AnswerNotSubscribed && handled {
+		if o.Answer == delivery.Delivered && !handled || o.Answer == delivery.NotSubscribed && handled {
 			p.t.Fatalf("event %d of type %s: false answer %+v", id, d.EventType, o)
 		}
-		if o.Answer == admin.AnswerUnknown && o.Reason == "" {
+		if o.Answer == delivery.Unknown && o.Reason == "" {
 			p.t.Fatalf("event %d: no reason in %+v", id, o)
 		}
 	}
@@ -99,13 +101,13 @@ func (p *programs) answers(subscriber, want string) {
 	}
 }
 
-func (p *programs) discard(parts ...admin.Part) {
+func (p *programs) discard(parts ...states.Part) {
 	p.t.Helper()
 	_, err := admin.Discard(p.t.Context(), p.db.Pool, parts, admin.CopyTable(admin.Discarded), admin.Order{})
 	p.must(err)
 }
 
-func (p *programs) redrive(parts ...admin.Part) {
+func (p *programs) redrive(parts ...states.Part) {
 	p.t.Helper()
 	_, err := admin.Retry(p.t.Context(), p.db.Pool, parts, admin.Order{})
 	p.must(err)
@@ -150,7 +152,7 @@ func TestAnswersAcrossDeploys(t *testing.T) {
 			run("mail=P*!")
 			p.emit("Paid") // a backlog of the type that is dropped
 			run("mail=Placed")
-			p.discard(admin.Part{Event: 5, Subscriber: mail})
+			p.discard(states.Part{Event: 5, Subscriber: mail})
 			p.answers(mail, "D-DDxo")
 			run("mail=P*")
 			p.emit("Paid")
@@ -207,8 +209,8 @@ func TestAnswersAfterARollingDeploy(t *testing.T) {
 			p.allPublished()
 			meanwhile, err := admin.Show(t.Context(), p.db.Pool, 2)
 			p.must(err)
-			waits := func(o admin.Outcome) bool {
-				return o.Subscriber == groups.Stored(d.group, d.gains) && o.Answer == admin.AnswerOutstanding
+			waits := func(o delivery.Outcome) bool {
+				return o.Subscriber == groups.Stored(d.group, d.gains) && o.Answer == delivery.Outstanding
 			}
 			if !slices.ContainsFunc(meanwhile.Outcomes, waits) {
 				t.Errorf("during the deploy, the outcomes are %+v", meanwhile.Outcomes)
@@ -228,9 +230,9 @@ func TestAnswersForDeadLettersInRows(t *testing.T) {
 	p.runOnce("relay", "relay=*")
 	p.emit("Paid", "Paid", "Paid", "Paid")
 	p.runOnce("", "mail=Paid!")
-	p.discard(admin.Part{Event: 1})
+	p.discard(states.Part{Event: 1})
 	p.db.Exec(t, "DELETE FROM events.outbox WHERE id = 2")
-	p.redrive(admin.Part{Event: 3})
+	p.redrive(states.Part{Event: 3})
 	p.runOnce("", "mail=Paid")
 	p.answers("mail", "x?Do")
 
@@ -290,7 +292,7 @@ func TestAnswersForAnAdoptedTable(t *testing.T) {
 	p.answers(admin.OwnPoller, "?oo")
 	p.retirePoller()
 	p.answers("shop/mail", "?o-")
-	p.redrive(admin.Part{Event: 2})
+	p.redrive(states.Part{Event: 2})
 	p.runOnce("shop", "mail=Paid")
 	p.answers("shop/mail", "?D-")
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // Any undelivered event can become one subscriber's dead letter. The aggregate's other events then
@@ -63,7 +65,7 @@ func TestPassAnyUndeliveredEvent(t *testing.T) {
 			s.publish()
 			s.fail(1)
 			s.pass(2)
-			s.retry(1, admin.Retrying)
+			s.retry(1, states.Retrying)
 			s.expect(1, 3, 4)
 		},
 		"retrying": func(s *passScene) {
@@ -114,16 +116,16 @@ func TestPassAnyUndeliveredEvent(t *testing.T) {
 				t.Parallel()
 				s := newPassScene(t, program)
 				situation(s)
-				s.await(4, admin.Published)
+				s.await(4, states.Published)
 				s.stop()
 				s.db.Exec(t, "DELETE FROM events.outbox WHERE id = 2 AND published_at IS NOT NULL")
-				s.answer(admin.AnswerOutstanding)
+				s.answer(delivery.Outstanding)
 				s.start()
 				s.db.Exec(t, "SELECT events.publish('order', 1, 'Paid', '0')")
 				s.expect(5)
-				s.retry(2, admin.Dead)
+				s.retry(2, states.Dead)
 				s.expect(2)
-				s.answer(admin.AnswerDelivered)
+				s.answer(delivery.Delivered)
 				if !strings.Contains(program, "lone") {
 					pgtest.Eventually(t, func() error {
 						if _, ok := s.other.Load(int64(2)); !ok {
@@ -150,11 +152,11 @@ func TestPassBeforeLateSuccess(t *testing.T) {
 			s.pass(2)
 			s.results <- nil
 			s.expect(3, 4)
-			s.await(4, admin.Published)
+			s.await(4, states.Published)
 			if program == "named tx" {
-				s.retry(2, admin.Dead)
+				s.retry(2, states.Dead)
 			}
-			s.await(2, admin.Published) // A second call would wait for its result forever.
+			s.await(2, states.Published) // A second call would wait for its result forever.
 		})
 	}
 }
@@ -168,10 +170,10 @@ func TestPassWithinBatch(t *testing.T) {
 	s.pass(2)
 	s.pause()
 	s.results <- errors.New("refused")
-	s.retry(1, admin.Retrying)
+	s.retry(1, states.Retrying)
 	s.resume()
 	s.expect(1, 3, 4)
-	s.await(2, admin.Dead)
+	s.await(2, states.Dead)
 }
 
 var passPrograms = []string{"lone", "unnamed", "named tx", "named pooled"}
@@ -310,10 +312,10 @@ func (s *passScene) expect(ids ...int64) {
 func (s *passScene) fail(id int64) {
 	s.called(id)
 	s.results <- errors.New("refused")
-	s.await(id, admin.Retrying)
+	s.await(id, states.Retrying)
 }
 
-func (s *passScene) await(id int64, state admin.State) (parts []admin.Part) {
+func (s *passScene) await(id int64, state states.State) (parts []states.Part) {
 	s.t.Helper()
 	pgtest.Eventually(s.t, func() (err error) {
 		parts, err = admin.Choose(s.t.Context(), s.db.Pool, []int64{id}, state, s.mail)
@@ -322,18 +324,18 @@ func (s *passScene) await(id int64, state admin.State) (parts []admin.Part) {
 	return parts
 }
 
-func (s *passScene) retry(id int64, state admin.State) {
+func (s *passScene) retry(id int64, state states.State) {
 	_, err := admin.Retry(s.t.Context(), s.db.Pool, s.await(id, state), admin.Order{})
 	s.must(err)
 }
 
 // answer waits until admin.Show gives an answer for the delivery of event 2.
-func (s *passScene) answer(want admin.Answer) {
+func (s *passScene) answer(want delivery.Answer) {
 	s.t.Helper()
 	pgtest.Eventually(s.t, func() error {
 		d, err := admin.Show(s.t.Context(), s.db.Pool, 2)
 		s.must(err)
-		if !slices.ContainsFunc(d.Outcomes, func(o admin.Outcome) bool { return o.Subscriber == s.mail && o.Answer == want }) {
+		if !slices.ContainsFunc(d.Outcomes, func(o delivery.Outcome) bool { return o.Subscriber == s.mail && o.Answer == want }) {
 			return fmt.Errorf("got %+v, want %s", d.Outcomes, want)
 		}
 		return nil

@@ -19,6 +19,8 @@ import (
 	"github.com/outbox/outbox/catalogue"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/archivefile"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -205,7 +207,7 @@ func (r release) deliver() {
 		SELECT c.subscriber, o.id, lag(o.id) OVER (PARTITION BY c.subscriber, o.aggregate_id ORDER BY c.n) AS before
 		FROM calls c JOIN events.outbox o ON o.id = c.event_id) c WHERE before > id`))
 
-	dead, err := admin.Find(r.Context(), r.db.Pool, admin.Filter{State: admin.Dead})
+	dead, err := admin.Find(r.Context(), r.db.Pool, admin.Filter{State: states.Dead})
 	r.must(err)
 	_, err = admin.Retry(r.Context(), r.db.Pool, dead, admin.Order{})
 	r.must(err)
@@ -222,7 +224,7 @@ func (r release) continueArchive(original string) {
 	r.must(err)
 	path := filepath.Join(r.TempDir(), filepath.Base(original))
 	r.must(os.WriteFile(path, before, 0o600))
-	file, err := admin.OpenFile(path)
+	file, err := archivefile.Open(path)
 	r.must(err)
 	r.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		VALUES ('order', gen_random_uuid(), 'Appended', '{}', now() - interval '1 day')`)

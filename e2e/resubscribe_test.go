@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/delivery"
 )
 
 func (r *running) logged(text string) {
@@ -295,7 +296,7 @@ func TestArchivePrunesTheHistory(t *testing.T) {
 			p.rows(2, "(SELECT count(*) FROM events.outbox_subscription) = 2")
 			detail, err := admin.Show(t.Context(), p.db.Pool, 3)
 			p.must(err)
-			if detail.Outcomes[0].Answer != admin.AnswerDelivered {
+			if detail.Outcomes[0].Answer != delivery.Delivered {
 				t.Errorf("%+v", detail.Outcomes)
 			}
 		})
@@ -319,8 +320,8 @@ func TestAnswersAcrossMovesAndMerges(t *testing.T) {
 	for id, want := range map[int64]string{1: "shop/mail", 2: "shop/books", 3: "shop/mail", 4: "shop/books", 5: "shop/books"} {
 		detail, err := admin.Show(t.Context(), p.db.Pool, id)
 		p.must(err)
-		got := slices.DeleteFunc(detail.Outcomes, func(o admin.Outcome) bool { return o.Answer == admin.AnswerNotSubscribed })
-		if len(got) != 1 || got[0].Subscriber != want || got[0].Answer != admin.AnswerDelivered {
+		got := slices.DeleteFunc(detail.Outcomes, func(o delivery.Outcome) bool { return o.Answer == delivery.NotSubscribed })
+		if len(got) != 1 || got[0].Subscriber != want || got[0].Answer != delivery.Delivered {
 			t.Errorf("event %d: %+v, want only a delivery to %s", id, got, want)
 		}
 	}

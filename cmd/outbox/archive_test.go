@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/archivefile"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -44,7 +44,7 @@ func TestArchiveCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	inUse := filepath.Join(t.TempDir(), "used.ndjson")
-	other, err := admin.OpenFile(inUse)
+	other, err := archivefile.Open(inUse)
 	if err != nil {
 		t.Fatal(err)
 	}

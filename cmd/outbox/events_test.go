@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // makeDeadLetters turns events into dead letters.
@@ -61,7 +62,7 @@ func TestListCommand(t *testing.T) {
 		if err := json.Unmarshal([]byte(o.stdout), &page); err != nil {
 			t.Fatal(err)
 		}
-		if len(page.Events) != 1 || page.Events[0].ID != ids[3] || page.Events[0].State != admin.Dead || page.Next == nil || *page.Next != ids[3] ||
+		if len(page.Events) != 1 || page.Events[0].ID != ids[3] || page.Events[0].State != states.Dead || page.Next == nil || *page.Next != ids[3] ||
 			!strings.HasSuffix(page.Events[0].LastError, "éé") {
 			t.Errorf("%s", o.stdout)
 		}

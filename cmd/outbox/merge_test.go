@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // serve runs a release until it has no event left to attempt.
@@ -21,7 +22,7 @@ func (b *brokenOutbox) serve(group string, r release) {
 	stop := b.start(group, r)
 	b.eventually(func() error {
 		for name := range r {
-			pending, err := admin.FindOldest(b.t.Context(), b.db.Pool, admin.Filter{State: admin.Pending, Subscriber: groups.Stored(group, name)}, 1)
+			pending, err := admin.FindOldest(b.t.Context(), b.db.Pool, admin.Filter{State: states.Pending, Subscriber: groups.Stored(group, name)}, 1)
 			if err != nil || len(pending) > 0 {
 				return errors.Join(err, fmt.Errorf("%s has not received %v", name, pending))
 			}

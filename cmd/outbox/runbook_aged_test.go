@@ -15,9 +15,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // TestAgedOutbox follows the operator's pages on an outbox of real age and size. Each section gets
@@ -252,9 +252,9 @@ func (a *agedDrill) readJSON(line string, result any) {
 // expectListed runs a list, whose first page must have an event.
 func (a *agedDrill) expectListed(line string, id int64) {
 	a.t.Helper()
-	var page struct{ Events []admin.Event }
+	var page struct{ Events []states.Event }
 	a.readJSON(line, &page)
-	if !slices.ContainsFunc(page.Events, func(e admin.Event) bool { return e.ID == id }) {
+	if !slices.ContainsFunc(page.Events, func(e states.Event) bool { return e.ID == id }) {
 		a.t.Errorf("%s lists %d events, but not event %d", line, len(page.Events), id)
 	}
 }

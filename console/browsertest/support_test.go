@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // complaint is an outbox in which customer 17's order has failed for the subscribers mail and crm.
@@ -81,7 +82,7 @@ func (c *complaint) waitForDeadLetters(t *testing.T, n int) {
 			t.Fatal(err)
 		}
 		for _, l := range d.LackedBy {
-			if l.State != admin.Dead {
+			if l.State != states.Dead {
 				return false
 			}
 		}

@@ -14,11 +14,17 @@ import (
 
 // Withdrawal is the action that keeps a delivery from being made.
 type Withdrawal struct {
-	Action     uuid.UUID
-	By         string
-	At         time.Time
-	Discarded  bool // its dead letter has been discarded since
-	DeadLetter bool // the subscriber has a dead letter for it
+	// Action is the id to pass to inspect.PartsOfAction.
+	Action uuid.UUID `json:"action"`
+	// By names the operator.
+	By string `json:"by"`
+	// At is when the delivery was withdrawn.
+	At time.Time `json:"at"`
+	// Discarded is true if its dead letter has been discarded since.
+	Discarded bool `json:"discarded,omitempty"`
+	// DeadLetter is true if the delivery has a dead letter, so that actions.Retry gets it back.
+	// Otherwise actions.ResendParts does.
+	DeadLetter bool `json:"dead_letter"`
 }
 
 // withdrawalActions holds all withdrawals of the log, by id.

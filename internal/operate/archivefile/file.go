@@ -167,9 +167,9 @@ func (f *File) truncate(size int64) error {
 	return os.Truncate(f.file.Name(), size)
 }
 
-// Append adds one batch, whose lines are produced by write, and syncs the file to disk. If that
+// append adds one batch, whose lines are produced by write, and syncs the file to disk. If that
 // fails, it truncates the file to the start of the batch.
-func (f *File) Append(write func(io.Writer) error) error {
+func (f *File) append(write func(io.Writer) error) error {
 	if err := f.repair(); err != nil {
 		return err
 	}

@@ -18,23 +18,43 @@ import (
 // Answer says whether a subscriber has received an event.
 type Answer string
 
-// The answers, which admin.Answer documents.
+// The answers of an [Outcome].
 const (
-	Delivered     Answer = "delivered"
+	// Delivered means that the subscriber's handler or sink accepted the event.
+	Delivered Answer = "delivered"
+	// NotSubscribed means that the event was not delivered to the subscriber, and that no
+	// delivery is outstanding.
 	NotSubscribed Answer = "not_subscribed"
-	Outstanding   Answer = "outstanding"
-	Discarded     Answer = "discarded"
-	Unknown       Answer = "unknown"
+	// Outstanding means that the delivery is waiting, held, retrying or dead.
+	Outstanding Answer = "outstanding"
+	// Discarded means that an operator discarded the subscriber's dead letter.
+	Discarded Answer = "discarded"
+	// Unknown means that the database does not have enough information to tell.
+	Unknown Answer = "unknown"
 )
 
-// Outcome is the answer for one subscriber. admin.Outcome documents the fields.
+// Outcome answers the question "was this event delivered?" for one subscriber. inspect.Show returns
+// the outcomes in inspect.Detail.Outcomes.
 type Outcome struct {
-	Subscriber  string
-	Answer      Answer
-	Reason      string
-	Outstanding *states.Delivery
-	CanResend   bool
-	Withdrawal  *reasons.Withdrawal // not set for a dead letter
+	// Subscriber is the subscriber's name.
+	Subscriber string `json:"subscriber"`
+	// Answer says whether the subscriber has received the event.
+	Answer Answer `json:"answer"`
+	// Reason is a human-readable explanation. It is always set for [Unknown].
+	Reason string `json:"reason,omitempty"`
+	// Outstanding is the state of the delivery. It is nil unless the answer is [Outstanding].
+	Outstanding *states.Delivery `json:"outstanding,omitempty"`
+	// CanResend is true if actions.Resend would send the event to this subscriber.
+	CanResend bool `json:"can_resend,omitempty"`
+	// Withdrawal is set if an operator has withdrawn the delivery. The answer is then
+	// [Outstanding] while its dead letter exists, and [Discarded] after that. It is
+	// [NotSubscribed] if the subscriber got the type too late to have a dead letter.
+	Withdrawal *reasons.Withdrawal `json:"withdrawal,omitempty"`
+}
+
+// Failed reports whether the delivery is retrying or dead.
+func (o Outcome) Failed() bool {
+	return o.Outstanding != nil && (o.Outstanding.State == states.Retrying || o.Outstanding.State == states.Dead)
 }
 
 // Event is an event with its state and its history.

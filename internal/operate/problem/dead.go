@@ -39,7 +39,7 @@ func (f *Facts) withdrawnProblems() []Problem {
 		Kind:   KindWithdrawn,
 		Events: n.N,
 		Title:  n.Of("withdrawn event"),
-		Filter: states.Filter{State: states.Withdrawn},
+		Filter: states.Filter{State: states.InWithdrawal},
 		Text: "An operator has stopped them, and only an id or --action gets them back. " +
 			"They count as dead letters, and are kept from the archive, until they are discarded.",
 	}}

@@ -4,6 +4,7 @@ package search
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -23,10 +24,34 @@ type Limits struct {
 // maxSearchBatch is the most events that a [states.Source] reads between two checks of [Limits].
 const maxSearchBatch = 4000
 
-// Query holds the conditions on payloads. It converts from admin.Query.
+// Query holds the conditions that inspect.Search tests payloads against. An event must match every
+// field that is set.
+//
+// Query is separate from inspect.Filter because searched values can be personal data: the audit
+// record of an action stores its filter, out of the reach of an erasure. To act on the result of a
+// search, pass the ids to inspect.Choose.
 type Query struct {
+	// CorrelationID must equal the metadata.correlation_id of the event's envelope.
 	CorrelationID string
-	Data          []string
+	// Data holds up to 16 conditions of the form PATH=VALUE, such as "customer.id=17".
+	//
+	// A path starts at the envelope's data, or at the root of a payload that is not an envelope.
+	// Quote a field name that contains a dot. An array matches if one of its elements does. The
+	// value 17 matches both the number and the string, while "17" in quotes matches only the
+	// string.
+	Data []string
+}
+
+// IsZero reports whether q has no conditions.
+func (q Query) IsZero() bool { return q.CorrelationID == "" && len(q.Data) == 0 }
+
+// Validate returns an error if q is malformed. The error never quotes the searched values.
+func (q Query) Validate() error {
+	if !pgvalue.IsText(q.CorrelationID) {
+		return errors.New("a correlation id must be UTF-8 text without NUL")
+	}
+	_, _, err := CompileConditions(q.Data)
+	return err
 }
 
 // Result is what one step has found. admin.SearchResult documents the fields.

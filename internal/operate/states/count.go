@@ -253,13 +253,15 @@ func (c *Counter) attributeDeadRows(ctx context.Context, deadRows int64) error {
 	return err
 }
 
-// Limit bounds the ids that a scan lists, and the figure that a lower bound displays. It equals
-// admin.ProblemsAtMost.
+// Limit bounds the ids that a scan lists, and the figure that a lower bound displays.
 const Limit = 10_000
 
-// Number is a count that may be a lower bound. It converts to admin.Number.
+// Number is a count that may be a lower bound. Counting stops at a limit, so that a status check
+// stays fast on a large backlog.
 type Number struct {
-	N       int64
+	// N is the number of items that were counted.
+	N int64
+	// AtLeast is true if counting stopped at the limit, so that the real number may be higher.
 	AtLeast bool
 }
 

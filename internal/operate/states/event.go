@@ -13,6 +13,7 @@
 package states
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -22,27 +23,62 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/operate/aggregate"
 	"github.com/outbox/outbox/internal/operate/pgvalue"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// Event is the part of an admin.Event that this package reads or derives.
+// Event is a row of events.outbox, together with its delivery state. This package leaves
+// AggregateKey, Attempts, AttemptsLeft and Withdrawal to package inspect, also in LackedBy.
 type Event struct {
-	ID            int64
-	State         State
-	AggregateType string
-	AggregateID   uuid.UUID
-	EventType     string
-	Payload       json.RawMessage
-	OccurredAt    time.Time
-	PublishedAt   *time.Time
-	RetryCount    int
-	LastError     string
-	NextRetryAt   *time.Time
-	BlockedBy     int64
-	LackedBy      []Delivery
+	// ID is the row's primary key. Handlers and receivers also see a inspect.Detail.PublicID.
+	ID int64 `json:"id"`
+	// State summarises the event's deliveries.
+	State State `json:"state"`
+	// AggregateType and AggregateID identify the entity that the event is about.
+	AggregateType string    `json:"aggregate_type"`
+	AggregateID   uuid.UUID `json:"aggregate_id"`
+	// AggregateKey is the publisher's own key for the aggregate, such as "17", if it gave one.
+	AggregateKey string `json:"aggregate_key,omitempty"`
+	// EventType says what happened, such as "OrderPaid".
+	EventType string `json:"event_type"`
+	// Payload is the JSON envelope with the event's data and metadata. Only inspect.Show sets it.
+	Payload json.RawMessage `json:"payload,omitempty"`
+	// OccurredAt is when the event occurred. It is zero if the column is infinite.
+	OccurredAt time.Time `json:"occurred_at"`
+	// PublishedAt is when the event was marked as published, or nil. See also
+	// inspect.Detail.Delivered.
+	PublishedAt *time.Time `json:"published_at"`
+	// Attempts is the number of failed attempts. With several subscribers, it is the highest number
+	// among them. For a dead letter, also a retried one, it counts only the attempts in the
+	// history, which a crash can leave incomplete.
+	Attempts int `json:"attempts"`
+	// AttemptsLeft is as in [Delivery]. It is set only if LackedBy is empty.
+	AttemptsLeft int `json:"attempts_left,omitempty"`
+	// RetryCount is the column retry_count. It is at least 10 for a dead letter, however many
+	// attempts were made.
+	RetryCount int `json:"retry_count"`
+	// LastError is the column last_error: the error of the latest failed attempt.
+	LastError string `json:"last_error"`
+	// NextRetryAt is the time of the next attempt according to events.outbox, or nil if none is
+	// scheduled there. The retries of individual subscribers are in LackedBy.
+	NextRetryAt *time.Time `json:"next_retry_at"`
+	// BlockedBy is the id of the earlier event of the aggregate that blocks this one, or 0.
+	BlockedBy int64 `json:"blocked_by"`
+	// LackedBy lists the subscribers that have yet to receive the event, each with its own state
+	// and error. It is empty if the fields above apply to all subscribers. inspect.List includes only
+	// the entries that match its filter.
+	LackedBy []Delivery `json:"lacked_by,omitempty"`
+	// Withdrawal is as in [Delivery]. It is set only if LackedBy is empty.
+	Withdrawal *reasons.Withdrawal `json:"withdrawal,omitempty"`
+}
+
+// Aggregate returns the name of the event's aggregate, such as "order/17", in the form that
+// inspect.Filter.SetAggregate accepts.
+func (e Event) Aggregate() string {
+	return e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())
 }
 
 // Derived is an event together with its delivery state for each subscriber. No column stores

@@ -2,6 +2,7 @@ package states
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -27,11 +28,22 @@ type Filter struct {
 	SkipWithdrawn bool
 }
 
-// Page selects one page of a scan. It converts from admin.Page.
+// Page selects one page of the results of inspect.List or inspect.Search.
 type Page struct {
-	Limit  int
+	// Limit is the maximum number of events on the page. It must be at least 1.
+	Limit int
+	// Newest sorts by descending id. By default, the oldest event comes first.
 	Newest bool
-	After  *int64
+	// After is the inspect.Listing.Next of the previous page, or nil for the first page.
+	After *int64
+}
+
+// Validate returns an error if p is malformed.
+func (p Page) Validate() error {
+	if p.Limit < 1 {
+		return fmt.Errorf("the page limit must be at least 1, got %d", p.Limit)
+	}
+	return nil
 }
 
 // scanParams converts f to the parameters of a query that examines up to limit events.

@@ -24,7 +24,7 @@ func (r *Roster) keepByReason(ctx context.Context, f Filter, events []Event) ([]
 		requested, err := r.Requested(ctx, events)
 		return keepDeliveries(events, func(id int64, l Delivery) bool { return requested[l.Part(id)] }), err
 	}
-	if f.State != Withdrawn && !f.SkipWithdrawn {
+	if f.State != InWithdrawal && !f.SkipWithdrawn {
 		return events, nil
 	}
 
@@ -34,7 +34,7 @@ func (r *Roster) keepByReason(ctx context.Context, f Filter, events []Event) ([]
 	}
 	return keepDeliveries(events, func(id int64, l Delivery) bool {
 		isWithdrawn := l.State == Dead && withdrawals.Of(id, l.Part(id).Subscriber) != nil
-		return isWithdrawn == (f.State == Withdrawn)
+		return isWithdrawn == (f.State == InWithdrawal)
 	}), nil
 }
 
@@ -132,7 +132,7 @@ func (r *Roster) NewestWithdrawn(ctx context.Context, limit int) (withdrawn []De
 	if err != nil || !exist {
 		return nil, err
 	}
-	_, err = r.ScanParts(ctx, Filter{State: Withdrawn}, Page{Limit: limit, Newest: true}, int64(limit), func(e Event) {
+	_, err = r.ScanParts(ctx, Filter{State: InWithdrawal}, Page{Limit: limit, Newest: true}, int64(limit), func(e Event) {
 		withdrawn = append(withdrawn, e.deliveries()...)
 	})
 	return withdrawn, err

@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -81,15 +82,15 @@ func Flag(app *cli.App, cmd *cobra.Command, name string, find Lookup) {
 }
 
 // EventIDs offers the newest events in the given states, each with a description.
-func EventIDs(states ...admin.State) Lookup {
+func EventIDs(wanted ...states.State) Lookup {
 	return func(ctx context.Context, tx pgx.Tx) (found []cobra.Completion, err error) {
 		now, err := eventsdb.New(tx).ServerTime(ctx)
-		for _, state := range states {
+		for _, state := range wanted {
 			if err != nil {
 				return nil, err
 			}
 			var list admin.Listing
-			list, err = admin.List(ctx, tx, admin.Filter{State: state}, admin.Page{Limit: maxIDs, Newest: true})
+			list, err = admin.List(ctx, tx, admin.Filter{State: state}, states.Page{Limit: maxIDs, Newest: true})
 			for _, e := range list.Events {
 				description := fmt.Sprintf("%s, %s, %s",
 					words.Clean(e.EventType), e.State, screen.Ago(now.Time, &e.OccurredAt))

@@ -20,6 +20,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -60,7 +61,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	cli.AddYesFlag(cmd, &yes)
 	flags.BoolVar(&s.dryRun, "dry-run", false, "only count the selected events")
 	cli.MarkFlagOnly(flags, "all", "dry-run")
-	if s.sends || slices.Contains(s.states, admin.Dead) {
+	if s.sends || slices.Contains(s.states, states.Dead) {
 		s.addActionFlag(cmd)
 	}
 	if c.supportsWait {
@@ -185,7 +186,7 @@ func (c change) details(ctx context.Context, conn *pgx.Conn, s *selection) (stri
 
 // countBySubscriber returns a line with the number of events for each subscriber in parts. unnamed
 // is the label of the parts that name no subscriber.
-func countBySubscriber(parts []admin.Part, unnamed string) (lines string) {
+func countBySubscriber(parts []states.Part, unnamed string) (lines string) {
 	counts := make(map[string]int)
 	for _, part := range parts {
 		counts[part.Subscriber]++

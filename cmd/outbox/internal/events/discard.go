@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/retention"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 func newDiscardCommand(app *cli.App) *cobra.Command {
@@ -38,7 +39,7 @@ contain events that were not deleted.`,
 
 	to.Add(cmd)
 
-	return changeCommand(app, cmd, &selection{states: []admin.State{admin.Dead}}, change{
+	return changeCommand(app, cmd, &selection{states: []states.State{states.Dead}}, change{
 		verb:   "discard",
 		stops:  true,
 		dryRun: to.Check,

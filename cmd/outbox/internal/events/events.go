@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // NewCommand returns `outbox events`.
@@ -49,7 +49,7 @@ dead letters of one subscriber.`,
   outbox dead retry --type InvoicePaid                retry all of one type
   outbox dead retry --subscriber billing/analytics    retry all of one subscriber
   outbox dead discard 4711                            delete it, and keep a copy`,
-	}, newListCommand(app, admin.Dead), newShowCommand(app), newRetryCommand(app, admin.Dead), newDiscardCommand(app))
+	}, newListCommand(app, states.Dead), newShowCommand(app), newRetryCommand(app, states.Dead), newDiscardCommand(app))
 }
 
 // parseIDs reads the ids of events from a command line.

@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // AddTypeAndAggregateFlags adds the filters --type and --aggregate.
@@ -70,7 +71,7 @@ func CheckFilter(f admin.Filter) error {
 }
 
 // AddStateFlag adds --state, which accepts one of states.
-func AddStateFlag(cmd *cobra.Command, defaultValue admin.State, usage string, states ...admin.State) *flagtype.Choice {
+func AddStateFlag(cmd *cobra.Command, defaultValue states.State, usage string, states ...states.State) *flagtype.Choice {
 	var words []string
 	for _, s := range states {
 		words = append(words, string(s))

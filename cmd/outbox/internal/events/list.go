@@ -19,12 +19,14 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/search"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // newListCommand returns a command that lists the events in state. If state is empty, the command
 // has a --state flag.
-func newListCommand(app *cli.App, state admin.State) *cobra.Command {
+func newListCommand(app *cli.App, state states.State) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List dead letters",
@@ -43,8 +45,8 @@ func newListCommand(app *cli.App, state admin.State) *cobra.Command {
   outbox events list --subscriber billing/analytics        undelivered to analytics
   outbox events list --data order_id=17                    also published events
   outbox events list --state dead -o json | jq -r '.events[].id'`
-		chosen = AddStateFlag(cmd, admin.Unpublished,
-			"only events in this `STATE`: "+joinStates(admin.States)+"; a search defaults to all", admin.States...)
+		chosen = AddStateFlag(cmd, states.Unpublished,
+			"only events in this `STATE`: "+joinStates(states.States)+"; a search defaults to all", states.States...)
 	}
 
 	cmd.Long = cmd.Short + `. The oldest event comes first. If an event's state differs between
@@ -56,9 +58,9 @@ are shortened, or move below their line. In a pipe, and with -o wide, each line 
 of --data, see ` + manual.URL + "console.md#find-the-event"
 
 	var filter admin.Filter
-	page := admin.Page{Limit: 50}
+	page := states.Page{Limit: 50}
 	addFilterFlags(app, cmd, &filter)
-	var search admin.Query
+	var search search.Query
 	addSearchFlags(cmd, &search)
 	flags := cmd.Flags()
 	flags.BoolVar(&page.Newest, "newest", false, "list the newest event first")
@@ -76,12 +78,12 @@ of --data, see ` + manual.URL + "console.md#find-the-event"
 		Wide:  true,
 		Watch: true,
 		Check: func(*cobra.Command, []string) error {
-			filter.State = admin.State(chosen.Value)
+			filter.State = states.State(chosen.Value)
 			if search.IsZero() {
 				return CheckFilter(filter)
 			}
 			if state == "" && !flags.Changed("state") {
-				filter.State = admin.All
+				filter.State = states.All
 			}
 			return errors.Join(CheckFilter(filter), checkSearch(cmd, search, page))
 		},
@@ -92,7 +94,7 @@ of --data, see ` + manual.URL + "console.md#find-the-event"
 			}
 			p.hint = typeHint(filter.EventType)
 			// Searching other states costs queries, which a script or --watch would repeat.
-			if search.IsZero() && filter.State != admin.All && app.Screen().Width > 0 && !flags.Changed("watch") {
+			if search.IsZero() && filter.State != states.All && app.Screen().Width > 0 && !flags.Changed("watch") {
 				p.hint, _ = noMatchHint(ctx, conn, filter, filter.State)
 			}
 			return p, nil
@@ -102,18 +104,18 @@ of --data, see ` + manual.URL + "console.md#find-the-event"
 
 // Page is one page of `outbox events list`.
 type Page struct {
-	Events []admin.Event   `json:"events"`
+	Events []states.Event  `json:"events"`
 	Next   *int64          `json:"next_after"` // the next page's --after, or nil
 	Search *searchProgress `json:"search,omitempty"`
 
-	state    admin.State // the requested state
-	filtered bool        // whether there is a filter besides the state
-	hint     string      // why no event matches, or ""
-	now      time.Time   // the database's time
+	state    states.State // the requested state
+	filtered bool         // whether there is a filter besides the state
+	hint     string       // why no event matches, or ""
+	now      time.Time    // the database's time
 }
 
 // readPage reads one page of a list, or one step of a search if q is not zero.
-func readPage(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin.Filter, q admin.Query, page admin.Page) (*Page, error) {
+func readPage(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin.Filter, q search.Query, page states.Page) (*Page, error) {
 	now, err := database.Queries(conn).ServerTime(ctx)
 	if err != nil {
 		return nil, err
@@ -160,13 +162,13 @@ func (p *Page) Text(display screen.Screen) string {
 		return "no events match in this step\n"
 	case p.Next != nil:
 		return ""
-	case p.filtered && p.state == admin.Unpublished:
+	case p.filtered && p.state == states.Unpublished:
 		return "no events match in the state unpublished; --state all includes delivered events\n"
-	case p.filtered && p.state == admin.All:
+	case p.filtered && p.state == states.All:
 		return "no events match in any state\n"
 	case p.filtered:
 		return "no events match in the state " + string(p.state) + "\n"
-	case p.state == admin.Unpublished:
+	case p.state == states.Unpublished:
 		return "no events: none is pending or has failed\n"
 	default:
 		return "no events\n"
@@ -194,7 +196,7 @@ func (p *Page) Text(display screen.Screen) string {
 	for _, e := range p.Events {
 		undelivered := e.LackedBy
 		if len(undelivered) == 0 {
-			undelivered = []admin.Lack{{
+			undelivered = []states.Delivery{{
 				State:       e.State,
 				Attempts:    e.Attempts,
 				NextRetryAt: e.NextRetryAt,
@@ -204,7 +206,7 @@ func (p *Page) Text(display screen.Screen) string {
 			}}
 		}
 		for _, l := range undelivered {
-			if l.State != admin.Retrying && l.Behind != 0 {
+			if l.State != states.Retrying && l.Behind != 0 {
 				l.LastError = fmt.Sprintf("waits for event %d", l.Behind)
 				l.NextRetryAt = nil
 			}
@@ -219,7 +221,7 @@ func (p *Page) Text(display screen.Screen) string {
 				{Text: fmt.Sprint(e.ID)},
 				{Text: stateName(l), Tone: toneOf(l)},
 				{Text: e.EventType},
-				{Text: subscriber, Whole: l.State == admin.Retrying || l.State == admin.Dead},
+				{Text: subscriber, Whole: l.State == states.Retrying || l.State == states.Dead},
 				{Text: when(p.now, &e.OccurredAt)},
 				{Text: next(p.now, l.NextRetryAt)},
 				{Text: screen.NonZero(l.Attempts)},
@@ -232,14 +234,14 @@ func (p *Page) Text(display screen.Screen) string {
 }
 
 // stateName returns the word for a delivery's state. It tells a withdrawal from a failure.
-func stateName(l admin.Lack) string {
+func stateName(l states.Delivery) string {
 	if l.Withdrawal != nil {
-		return string(admin.InWithdrawal)
+		return string(states.InWithdrawal)
 	}
 	return string(l.Standing())
 }
 
-func toneOf(l admin.Lack) screen.Tone {
+func toneOf(l states.Delivery) screen.Tone {
 	if l.Withdrawal != nil {
 		return screen.Plain
 	}
@@ -247,13 +249,13 @@ func toneOf(l admin.Lack) screen.Tone {
 }
 
 // StateTone returns the colour of a state.
-func StateTone(state admin.State) screen.Tone {
+func StateTone(state states.State) screen.Tone {
 	switch state {
-	case admin.Dead:
+	case states.Dead:
 		return screen.Bad
-	case admin.Retrying, admin.Held, admin.Waiting:
+	case states.Retrying, states.Held, states.Waiting:
 		return screen.Warning
-	case admin.Published:
+	case states.Published:
 		return screen.Good
 	}
 	return screen.Plain
@@ -261,7 +263,7 @@ func StateTone(state admin.State) screen.Tone {
 
 // aggregateLabel returns TYPE/KEY, or TYPE/ID if the aggregate has no key. On a terminal it
 // truncates a long type or key, but never the id.
-func aggregateLabel(display screen.Screen, e admin.Event) string {
+func aggregateLabel(display screen.Screen, e states.Event) string {
 	name := words.Clean(e.AggregateType)
 	key := words.Clean(e.AggregateKey)
 	if display.Width > 0 {

@@ -10,10 +10,11 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // distinctStates are the states that together cover all events.
-var distinctStates = []admin.State{admin.Pending, admin.Held, admin.Retrying, admin.Dead, admin.Published}
+var distinctStates = []states.State{states.Pending, states.Held, states.Retrying, states.Dead, states.Published}
 
 // noMatchHints returns the lines that explain an empty selection. If the command is one that stops
 // events, they also name the command that stops undelivered ones.
@@ -25,7 +26,7 @@ func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool
 	if hint == "" {
 		return ""
 	}
-	undelivered := slices.ContainsFunc(others, func(state admin.State) bool { return slices.Contains(admin.UndeliveredStates, state) })
+	undelivered := slices.ContainsFunc(others, func(state states.State) bool { return slices.Contains(admin.UndeliveredStates, state) })
 	if stops && undelivered && !s.withdraws {
 		hint += "\nto withdraw undelivered events, see `outbox events pass --help`, and its --state"
 	}
@@ -48,12 +49,12 @@ func deletedHint(ctx context.Context, conn *pgx.Conn, action uuid.UUID) string {
 
 // noMatchHint explains why f has matched no event in the searched states. It also returns the
 // other states in which f matches.
-func noMatchHint(ctx context.Context, conn *pgx.Conn, f admin.Filter, searched ...admin.State) (hint string, others []admin.State) {
+func noMatchHint(ctx context.Context, conn *pgx.Conn, f admin.Filter, searched ...states.State) (hint string, others []states.State) {
 	f.State = ""
 	if f == (admin.Filter{}) {
 		return "", nil
 	}
-	others = slices.DeleteFunc(slices.Clone(distinctStates), func(s admin.State) bool { return slices.Contains(searched, s) })
+	others = slices.DeleteFunc(slices.Clone(distinctStates), func(s states.State) bool { return slices.Contains(searched, s) })
 	others = statesWithMatches(ctx, conn, f, others...)
 	if len(others) > 0 {
 		return "the filter matches events that are " + joinStates(others), others
@@ -63,13 +64,13 @@ func noMatchHint(ctx context.Context, conn *pgx.Conn, f admin.Filter, searched .
 
 // statesWithMatches returns those of the given states in which f matches one of the newest events.
 // The result only serves a hint, so a failed search counts as no match.
-func statesWithMatches(ctx context.Context, conn *pgx.Conn, f admin.Filter, states ...admin.State) (matching []admin.State) {
-	for _, state := range states {
-		if f.ErrorContains != "" && (state == admin.Pending || state == admin.Held) {
+func statesWithMatches(ctx context.Context, conn *pgx.Conn, f admin.Filter, wanted ...states.State) (matching []states.State) {
+	for _, state := range wanted {
+		if f.ErrorContains != "" && (state == states.Pending || state == states.Held) {
 			continue // These have no error, and the search would read the whole backlog.
 		}
 		f.State = state
-		found, err := admin.List(ctx, conn, f, admin.Page{Limit: 1, Newest: true})
+		found, err := admin.List(ctx, conn, f, states.Page{Limit: 1, Newest: true})
 		if err == nil && len(found.Events) > 0 {
 			matching = append(matching, state)
 		}
@@ -85,9 +86,9 @@ func typeHint(eventType string) string {
 	return "--type takes one exact name, not a pattern or a list: run the command once for each type"
 }
 
-func joinStates(states []admin.State) string {
+func joinStates(list []states.State) string {
 	var names []string
-	for _, state := range states {
+	for _, state := range list {
 		names = append(names, string(state))
 	}
 	if n := len(names); n > 3 {

@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -44,12 +45,12 @@ that has begun can still succeed, and blocks its aggregate: restart the worker i
   outbox events pass --state replayed --subscriber billing/ledger`,
 	}
 
-	s := &selection{states: []admin.State{admin.Retrying}, undelivered: true}
-	state := AddStateFlag(cmd, "", "`STATE` is retrying, or one of those above", slices.Concat(admin.UndeliveredStates, []admin.State{admin.Dead})...)
+	s := &selection{states: []states.State{states.Retrying}, undelivered: true}
+	state := AddStateFlag(cmd, "", "`STATE` is retrying, or one of those above", slices.Concat(admin.UndeliveredStates, []states.State{states.Dead})...)
 	cmd.PreRun = func(*cobra.Command, []string) {
-		s.withdraws = state.Value != "" && state.Value != string(admin.Retrying)
+		s.withdraws = state.Value != "" && state.Value != string(states.Retrying)
 		if s.withdraws {
-			s.states = []admin.State{admin.State(state.Value)}
+			s.states = []states.State{states.State(state.Value)}
 		}
 	}
 
@@ -74,14 +75,14 @@ func explainPass(ctx context.Context, conn *pgx.Conn, s *selection) (string, err
 			countBySubscriber(s.parts, "the unnamed group"), nil
 	}
 	text := "These deliveries are withdrawn, and only `outbox dead retry` with ids or --action gets them back:\n"
-	if s.states[0] == admin.InReplay {
+	if s.states[0] == states.InReplay {
 		text = "These deliveries are taken out of their replay or resend:\n"
 	}
 	text += countBySubscriber(s.parts, "no subscriber, or the whole unnamed group")
-	if s.states[0] == admin.Dead {
+	if s.states[0] == states.Dead {
 		return text, nil
 	}
-	if s.states[0] != admin.InReplay && len(statesWithMatches(ctx, conn, s.filter, admin.InReplay)) > 0 {
+	if s.states[0] != states.InReplay && len(statesWithMatches(ctx, conn, s.filter, states.InReplay)) > 0 {
 		text += "Those of a replay or resend are only taken out of it, so a later replay sends them again.\n"
 	}
 	running, err := runningSubscribers(ctx, conn, s.parts)
@@ -93,7 +94,7 @@ func explainPass(ctx context.Context, conn *pgx.Conn, s *selection) (string, err
 }
 
 // runningSubscribers returns the subscribers of parts that a worker runs now.
-func runningSubscribers(ctx context.Context, conn *pgx.Conn, parts []admin.Part) ([]eventsdb.KnownSubscribersRow, error) {
+func runningSubscribers(ctx context.Context, conn *pgx.Conn, parts []states.Part) ([]eventsdb.KnownSubscribersRow, error) {
 	named := make(map[string]bool)
 	for _, part := range parts {
 		named[part.Subscriber] = true
@@ -138,7 +139,7 @@ func withdraw(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (
 
 	dead := done.Parts - done.Ended
 	var results []string
-	if dead > 0 || s.states[0] != admin.InReplay {
+	if dead > 0 || s.states[0] != states.InReplay {
 		results = append(results, "made "+screen.Count(dead, "dead letter"))
 	}
 	if done.Ended > 0 || len(results) == 0 {
@@ -151,7 +152,7 @@ func withdraw(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (
 	}
 
 	running, runningErr := runningSubscribers(ctx, conn, s.parts)
-	if len(running) > 0 && s.states[0] != admin.Dead {
+	if len(running) > 0 && s.states[0] != states.Dead {
 		text += "Handler calls that are still running can succeed, although their events count as stopped: " + namesOf(running) + ".\n"
 	}
 	printErr := app.Printf("%s", text)

@@ -13,11 +13,12 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 func newResendCommand(app *cli.App) *cobra.Command {
-	s := &selection{states: []admin.State{admin.Published}, sends: true}
+	s := &selection{states: []states.State{states.Published}, sends: true}
 	cmd := &cobra.Command{
 		Use:   "resend [ID …]",
 		Short: "Send delivered events once more",
@@ -68,7 +69,7 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 }
 
 // explainResend names the receivers of a resend. The parameter subscriber is that of --subscriber.
-func explainResend(receivers []admin.Part, subscriber string) string {
+func explainResend(receivers []states.Part, subscriber string) string {
 	if len(receivers) == 0 {
 		return "No subscriber gets these events, or they are already queued.\n"
 	}
@@ -83,7 +84,7 @@ func explainResend(receivers []admin.Part, subscriber string) string {
 // findHandled returns the events to resend, and sets s.receivers. They are those with the given
 // ids, or else those that match filter. It includes events that are unpublished only because
 // another subscriber has not received them.
-func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) (parts []admin.Part, err error) {
+func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) (parts []states.Part, err error) {
 	byFilter := len(ids) == 0
 	if byFilter {
 		ids, err = admin.FindHandled(ctx, conn, filter)
@@ -101,7 +102,7 @@ func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter admi
 		ids, err = s.narrowResend(ctx, conn, filter, ids)
 	}
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
-		parts = append(parts, admin.Part{Event: id})
+		parts = append(parts, states.Part{Event: id})
 	}
 	return parts, err
 }
@@ -113,7 +114,7 @@ func (s *selection) narrowResend(ctx context.Context, conn *pgx.Conn, filter adm
 		return nil, err
 	}
 	if !s.action.Valid { // Count those that are still dead letters too.
-		filter.State = admin.InWithdrawal
+		filter.State = states.InWithdrawal
 		dead, err := admin.Find(ctx, conn, filter)
 		if err != nil {
 			return nil, err
@@ -139,7 +140,7 @@ func (s *selection) narrowResend(ctx context.Context, conn *pgx.Conn, filter adm
 // checkHandled returns an [*admin.StateError] for the events that are neither published nor handled
 // by the subscriber. If subscriber is empty, any subscriber counts.
 func checkHandled(ctx context.Context, conn *pgx.Conn, subscriber string, ids []int64) error {
-	_, err := admin.Choose(ctx, conn, ids, admin.Published, "")
+	_, err := admin.Choose(ctx, conn, ids, states.Published, "")
 	stateErr, ok := errors.AsType[*admin.StateError](err)
 	if !ok {
 		return err

@@ -15,11 +15,12 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // newRetryCommand returns a command that retries the events in state. If state is empty, it covers
 // retrying and dead events, and has a --state flag.
-func newRetryCommand(app *cli.App, state admin.State) *cobra.Command {
+func newRetryCommand(app *cli.App, state states.State) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retry [ID …]",
 		Short: "Retry dead letters",
@@ -32,7 +33,7 @@ If one of the given ids is not a dead letter, nothing is changed.`,
   outbox dead retry --all --yes`,
 	}
 
-	s := &selection{states: []admin.State{state}, sends: true}
+	s := &selection{states: []states.State{state}, sends: true}
 	if state == "" {
 		cmd.Short = "Retry failed events now, including dead letters"
 		cmd.Long = `Retry failed events now, once their receiver works again. This covers dead letters
@@ -44,11 +45,11 @@ If one of the given ids has not failed, nothing is changed.`
   outbox events retry --type InvoicePaid --error-contains timeout
   outbox events retry --subscriber billing/analytics --state retrying
   outbox events retry --all --yes`
-		s.states = []admin.State{admin.Retrying, admin.Dead}
+		s.states = []states.State{states.Retrying, states.Dead}
 		chosen := AddStateFlag(cmd, "", "only events in this state", s.states...)
 		cmd.PreRun = func(*cobra.Command, []string) {
 			if chosen.Value != "" {
-				s.states = []admin.State{admin.State(chosen.Value)}
+				s.states = []states.State{states.State(chosen.Value)}
 			}
 		}
 	}

@@ -10,21 +10,23 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/search"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // addSearchFlags adds the flags that search payloads. Commands that change events do not have them:
 // the user passes the ids that a search has found.
-func addSearchFlags(cmd *cobra.Command, q *admin.Query) {
+func addSearchFlags(cmd *cobra.Command, q *search.Query) {
 	AddTextFlag(cmd, &q.CorrelationID, "correlation-id", "search for events with this correlation `ID`")
 	cmd.Flags().Func("data", "search the data for `PATH=VALUE`, such as customer.id=17; repeat it to require several",
 		func(s string) error {
 			q.Data = append(q.Data, s)
-			return admin.Query{Data: []string{s}}.Validate()
+			return search.Query{Data: []string{s}}.Validate()
 		})
 	cli.MarkFlagOnly(cmd.Flags(), "data")
 }
 
-func checkSearch(cmd *cobra.Command, q admin.Query, page admin.Page) error {
+func checkSearch(cmd *cobra.Command, q search.Query, page states.Page) error {
 	if cmd.Flags().Changed("newest") && !page.Newest {
 		return cli.UsageErrorf("a search begins at the newest event: leave out --newest=false")
 	}
@@ -43,7 +45,7 @@ type searchProgress struct {
 
 // nextSearchCommand returns the command line that continues the search. It omits the connection
 // URL, which may contain a password.
-func nextSearchCommand(cmd *cobra.Command, f admin.Filter, q admin.Query, after int64) string {
+func nextSearchCommand(cmd *cobra.Command, f admin.Filter, q search.Query, after int64) string {
 	line := cmd.CommandPath()
 	for _, condition := range q.Data {
 		line += words.Flag("data", condition)

@@ -15,11 +15,13 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // selection is the set of events that a command changes, chosen by id or by filter.
 type selection struct {
-	states []admin.State // the states that the command applies to
+	states []states.State // the states that the command applies to
 	filter admin.Filter
 	all    bool
 	ids    []int64
@@ -33,13 +35,13 @@ type selection struct {
 	sends bool
 
 	// parts is the result of find. A part is a whole event, or its delivery to one subscriber.
-	parts []admin.Part
+	parts []states.Part
 	// countByState counts the parts in each state.
-	countByState map[admin.State]int
+	countByState map[states.State]int
 	// receivers holds the deliveries of a resend, whose parts are whole events.
-	receivers []admin.Part
+	receivers []states.Part
 	// skipped holds the matching deliveries that were left out because they are withdrawn.
-	skipped map[admin.Part]admin.Withdrawal
+	skipped map[states.Part]reasons.Withdrawal
 }
 
 // addActionFlag adds --action, the only filter that gets withdrawn events back.
@@ -75,8 +77,8 @@ func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 // find looks up the selected events in each of s.states. It returns an error if an explicit id is
 // in none of them.
 func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
-	s.countByState = make(map[admin.State]int)
-	s.skipped = make(map[admin.Part]admin.Withdrawal)
+	s.countByState = make(map[states.State]int)
+	s.skipped = make(map[states.Part]reasons.Withdrawal)
 	matched := make(map[int64]bool)
 	var stateErr *admin.StateError
 	for _, state := range s.states {
@@ -104,7 +106,7 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 	}
 
 	// An id is invalid only if it matched none of the states.
-	maps.DeleteFunc(stateErr.Other, func(id int64, _ admin.State) bool { return matched[id] })
+	maps.DeleteFunc(stateErr.Other, func(id int64, _ states.State) bool { return matched[id] })
 	if len(stateErr.Other)+len(stateErr.Missing) == 0 {
 		return nil
 	}
@@ -113,28 +115,28 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 		return s.findUndelivered(ctx, conn)
 	}
 
-	stateErr.State = admin.State(joinStates(s.states))
+	stateErr.State = states.State(joinStates(s.states))
 	return stateErr
 }
 
 // findUndelivered replaces the result of find with the undelivered parts of s.ids.
 func (s *selection) findUndelivered(ctx context.Context, conn *pgx.Conn) (err error) {
 	s.parts, err = admin.ChooseUndelivered(ctx, conn, s.ids, s.filter.Subscriber)
-	s.countByState = map[admin.State]int{"undelivered": len(s.parts)}
+	s.countByState = map[states.State]int{"undelivered": len(s.parts)}
 	if errors.Is(err, admin.ErrSeveralSubscribers) {
 		return fmt.Errorf("%w with --subscriber", err)
 	}
 	return err
 }
 
-func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state admin.State, ids []int64) ([]admin.Part, error) {
+func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state states.State, ids []int64) ([]states.Part, error) {
 	filter := s.filter
 	filter.State = state
 	filter.IncludeWithdrawn = !s.withdraws
 	switch {
-	case s.withdraws && state != admin.Dead:
+	case s.withdraws && state != states.Dead:
 		return admin.FindUndelivered(ctx, conn, filter, ids...)
-	case state == admin.Published:
+	case state == states.Published:
 		return s.findHandled(ctx, conn, filter, ids)
 	case len(ids) > 0:
 		return admin.Choose(ctx, conn, ids, state, filter.Subscriber)
@@ -217,11 +219,11 @@ func validIDs(ids []int64, stateErr *admin.StateError) []int64 {
 }
 
 // stateNoun returns the word for an event in a state.
-func stateNoun(state admin.State) string {
+func stateNoun(state states.State) string {
 	switch state {
-	case admin.Dead:
+	case states.Dead:
 		return "dead letter"
-	case admin.Retrying:
+	case states.Retrying:
 		return "failed event"
 	}
 	return string(state) + " event"

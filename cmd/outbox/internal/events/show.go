@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -38,7 +39,7 @@ withdrawal.`,
   outbox events show 4711 -o json | jq .payload.data
   outbox events show 4711 -o json | jq '.outcomes[] | {subscriber, answer}'`,
 		Args:              cobra.ArbitraryArgs,
-		ValidArgsFunction: complete.Arguments(app, complete.EventIDs(admin.Retrying, admin.Dead)),
+		ValidArgsFunction: complete.Arguments(app, complete.EventIDs(states.Retrying, states.Dead)),
 	}, view.Options{
 		Check: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -186,7 +187,7 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 
 	add("event", fmt.Sprintf("%d, %s", d.ID, name), screen.Bold)
 	if len(d.LackedBy) == 0 {
-		delivery := admin.Lack{State: d.State, Attempts: d.Attempts, AttemptsLeft: d.AttemptsLeft, NextRetryAt: d.NextRetryAt}
+		delivery := states.Delivery{State: d.State, Attempts: d.Attempts, AttemptsLeft: d.AttemptsLeft, NextRetryAt: d.NextRetryAt}
 		delivery.Withdrawal = d.Withdrawal
 		add("state", d.stateText(delivery), toneOf(delivery))
 		add("error", errtext.WithoutBrokerAddress(d.LastError), screen.Plain)
@@ -194,7 +195,7 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 
 	facts = append(facts, d.subscribers()...)
 	if d.PublishedAt == nil && len(d.LackedBy) == 0 {
-		if d.State == admin.Retrying && d.LaterWaiting > 0 {
+		if d.State == states.Retrying && d.LaterWaiting > 0 {
 			add("holds up", d.blockedText(d.LaterWaiting)+" of its aggregate", screen.Plain)
 		}
 		if d.BlockedBy != 0 {
@@ -207,7 +208,7 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 		}
 	}
 	if len(d.LackedBy) == 0 {
-		facts = append(facts, d.remedies(admin.Lack{State: d.State, LaterWaiting: d.LaterWaiting, Withdrawal: d.Withdrawal})...)
+		facts = append(facts, d.remedies(states.Delivery{State: d.State, LaterWaiting: d.LaterWaiting, Withdrawal: d.Withdrawal})...)
 	}
 
 	add("aggregate", aggregateLabel(display, d.Event), screen.Plain)
@@ -219,21 +220,21 @@ func (d eventDetail) facts(display screen.Screen) (facts []screen.Fact) {
 }
 
 // stateText describes the delivery state of the event, overall or for one subscriber.
-func (d eventDetail) stateText(l admin.Lack) string {
+func (d eventDetail) stateText(l states.Delivery) string {
 	text := stateName(l)
 	if w := l.Withdrawal; w != nil {
 		text += " by " + words.Clean(w.By) + ", action " + w.Action.String()
 	}
-	if l.Held && l.State == admin.Waiting {
+	if l.Held && l.State == states.Waiting {
 		return text + fmt.Sprintf(" behind event %d of its aggregate, which is retrying", l.Behind)
 	}
-	if l.Behind != 0 && l.State == admin.Waiting {
+	if l.Behind != 0 && l.State == states.Waiting {
 		return text + fmt.Sprintf(" for event %d of its aggregate", l.Behind)
 	}
-	if l.Attempts > 0 && l.State != admin.Published {
+	if l.Attempts > 0 && l.State != states.Published {
 		text += ", " + screen.Count(l.Attempts, "attempt") + " failed"
 	}
-	if l.State == admin.Retrying && l.NextRetryAt != nil {
+	if l.State == states.Retrying && l.NextRetryAt != nil {
 		text += ", the next is " + screen.Until(d.now, l.NextRetryAt)
 	}
 	if l.AttemptsLeft > 0 {
@@ -244,7 +245,7 @@ func (d eventDetail) stateText(l admin.Lack) string {
 
 // blockedText formats the number of events that this event blocks.
 func (d eventDetail) blockedText(n int64) string {
-	return admin.Number{N: n, AtLeast: d.LaterAtLeast}.Of("later event")
+	return states.Number{N: n, AtLeast: d.LaterAtLeast}.Of("later event")
 }
 
 // cappedCount formats a count, with a "+" if it has reached the counting limit.

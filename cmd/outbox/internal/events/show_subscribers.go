@@ -9,6 +9,8 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -29,10 +31,10 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 		answer := answerText(o)
 		tone := screen.Plain
 		switch o.Answer {
-		case admin.AnswerOutstanding:
+		case delivery.Outstanding:
 			answer = d.stateText(*o.Outstanding)
 			tone = toneOf(*o.Outstanding)
-		case admin.AnswerDelivered:
+		case delivery.Delivered:
 			tone = screen.Good
 		}
 		add(o.Subscriber, answer+reasonText(o), tone)
@@ -53,15 +55,15 @@ func (d eventDetail) subscribers() (facts []screen.Fact) {
 
 // foldOutcomes returns the outcomes that get a line each, and the lines that stand for the others.
 // Subscribers share a line if the answer is "not subscribed" or "unknown" for the same reason.
-func (d eventDetail) foldOutcomes() (listed []admin.Outcome, folded []screen.Fact) {
+func (d eventDetail) foldOutcomes() (listed []delivery.Outcome, folded []screen.Fact) {
 	sharing := make(map[string][]string)
 	for _, o := range d.Outcomes {
-		if o.Answer == admin.AnswerNotSubscribed || o.Answer == admin.AnswerUnknown {
+		if o.Answer == delivery.NotSubscribed || o.Answer == delivery.Unknown {
 			text := answerText(o) + reasonText(o)
 			sharing[text] = append(sharing[text], o.Subscriber)
 		}
 	}
-	var failed []admin.Outcome
+	var failed []delivery.Outcome
 	for _, o := range d.Outcomes {
 		text := answerText(o) + reasonText(o)
 		switch names := sharing[text]; {
@@ -76,9 +78,9 @@ func (d eventDetail) foldOutcomes() (listed []admin.Outcome, folded []screen.Fac
 	return append(failed, listed...), folded
 }
 
-func answerText(o admin.Outcome) string { return strings.ReplaceAll(string(o.Answer), "_", " ") }
+func answerText(o delivery.Outcome) string { return strings.ReplaceAll(string(o.Answer), "_", " ") }
 
-func reasonText(o admin.Outcome) string {
+func reasonText(o delivery.Outcome) string {
 	if o.Reason == "" {
 		return ""
 	}
@@ -86,7 +88,7 @@ func reasonText(o admin.Outcome) string {
 }
 
 // failureFacts returns one subscriber's error, the number of blocked events, and the remedies.
-func (d eventDetail) failureFacts(l admin.Lack) (facts []screen.Fact) {
+func (d eventDetail) failureFacts(l states.Delivery) (facts []screen.Fact) {
 	if l.LastError != "" {
 		facts = append(facts, screen.Fact{Name: "error", Text: errtext.WithoutBrokerAddress(l.LastError)})
 	}
@@ -100,7 +102,7 @@ func (d eventDetail) failureFacts(l admin.Lack) (facts []screen.Fact) {
 }
 
 // remedies returns the commands that resolve this failure without affecting other subscribers.
-func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
+func (d eventDetail) remedies(l states.Delivery) []screen.Fact {
 	command := func(name string, verb admin.Verb) screen.Fact {
 		text := fmt.Sprintf("outbox events %s %d", verb, d.ID) + words.Flag("subscriber", l.Subscriber)
 		return screen.Fact{Name: name, Text: text, Tone: screen.Bold, Command: true}
@@ -110,7 +112,7 @@ func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 	})
 
 	switch {
-	case l.Subscriber == "" && len(d.LackedBy) > 0 && slices.ContainsFunc(d.Outcomes, admin.Outcome.Failed):
+	case l.Subscriber == "" && len(d.LackedBy) > 0 && slices.ContainsFunc(d.Outcomes, delivery.Outcome.Failed):
 		// --subscriber cannot select a failure that has no subscriber. Without that flag, the
 		// command would also change the other subscribers' failures.
 		return nil
@@ -122,16 +124,16 @@ func (d eventDetail) remedies(l admin.Lack) []screen.Fact {
 			{Name: "ignore its type", Text: words.HowToIgnoreAType},
 			command("or delete it", admin.VerbDiscard),
 		}
-	case l.State == admin.Dead:
+	case l.State == states.Dead:
 		return []screen.Fact{
 			command("try it again", admin.VerbRetry),
 			command("or delete it", admin.VerbDiscard),
 		}
 	case isPaused: // A retry would wait too, and so would the events behind this one.
 		return nil
-	case l.State == admin.Retrying && l.LaterWaiting > 0:
+	case l.State == states.Retrying && l.LaterWaiting > 0:
 		return []screen.Fact{command("try it now", admin.VerbRetry), command("or give it up", admin.VerbPass)}
-	case l.State == admin.Retrying:
+	case l.State == states.Retrying:
 		return []screen.Fact{command("try it now", admin.VerbRetry)}
 	}
 	return nil

@@ -10,12 +10,13 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // stillSent returns a line for each kind of event that matches the filter of a pass, but that the
 // pass does not stop. Each line says how to stop those events.
 func stillSent(ctx context.Context, conn *pgx.Conn, s *selection) (text string, err error) {
-	if len(s.ids) > 0 || s.states[0] == admin.InReplay {
+	if len(s.ids) > 0 || s.states[0] == states.InReplay {
 		return "", nil
 	}
 	for _, note := range []func(context.Context, *pgx.Conn, *selection) (string, error){otherStatesNote, deadLettersNote, scheduledNote} {
@@ -31,20 +32,20 @@ func stillSent(ctx context.Context, conn *pgx.Conn, s *selection) (text string, 
 // otherStatesNote names the other states in which undelivered events match.
 func otherStatesNote(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
 	chosen := s.states[0]
-	if chosen == admin.Unpublished {
+	if chosen == states.Unpublished {
 		return "", nil
 	}
-	var others []admin.State
-	for _, state := range []admin.State{admin.Pending, admin.Held, admin.Retrying} {
+	var others []states.State
+	for _, state := range []states.State{states.Pending, states.Held, states.Retrying} {
 		f := s.filter
 		f.State = state
 		// Only a failure has an error, and the search would read the whole backlog.
-		if state == chosen || f.ErrorContains != "" && state != admin.Retrying {
+		if state == chosen || f.ErrorContains != "" && state != states.Retrying {
 			continue
 		}
 		found, err := admin.HasUndelivered(ctx, conn, f)
-		if found && chosen == admin.Waiting && state == admin.Pending { // Pending includes Waiting.
-			var pending []admin.Part
+		if found && chosen == states.Waiting && state == states.Pending { // Pending includes Waiting.
+			var pending []states.Part
 			pending, err = admin.FindUndelivered(ctx, conn, f)
 			found = len(pending) > len(s.parts)
 		}
@@ -63,17 +64,17 @@ func otherStatesNote(ctx context.Context, conn *pgx.Conn, s *selection) (string,
 
 // deadLettersNote counts the ordinary dead letters that match a withdrawal.
 func deadLettersNote(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
-	if !s.withdraws || s.states[0] == admin.Dead {
+	if !s.withdraws || s.states[0] == states.Dead {
 		return "", nil
 	}
 	f := s.filter
-	f.State = admin.Dead
+	f.State = states.Dead
 	dead, err := admin.Find(ctx, conn, f)
-	selected := make(map[admin.Part]bool, len(s.parts))
+	selected := make(map[states.Part]bool, len(s.parts))
 	for _, part := range s.parts {
 		selected[part] = true
 	}
-	dead = slices.DeleteFunc(dead, func(part admin.Part) bool { return selected[part] })
+	dead = slices.DeleteFunc(dead, func(part states.Part) bool { return selected[part] })
 	if err != nil || len(dead) == 0 {
 		return "", err
 	}

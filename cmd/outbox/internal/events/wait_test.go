@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 func TestEachRepeatedFailureHasALine(t *testing.T) {
 	t.Parallel()
-	got := failureLines(admin.Progress{FailedEvents: []admin.Event{
+	got := failureLines(admin.Progress{FailedEvents: []states.Event{
 		{ID: 1, EventType: "Placed", LastError: "timeout"},
-		{ID: 2, EventType: "Paid", LastError: "bounced", LackedBy: []admin.Lack{
+		{ID: 2, EventType: "Paid", LastError: "bounced", LackedBy: []states.Delivery{
 			{Subscriber: "mail", LastError: "bounced"},
 			{Subscriber: "pending"},
 			{Subscriber: "search", LastError: "closed"},

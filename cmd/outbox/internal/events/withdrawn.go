@@ -12,13 +12,15 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // narrow returns those of the deliveries that a filter has found to which the command applies. With
 // --action, those are the deliveries of that action. Otherwise a command that sends events skips
 // the withdrawn ones. It adds the withdrawn deliveries that it leaves out to s.skipped.
-func (s *selection) narrow(ctx context.Context, conn *pgx.Conn, found []admin.Part) ([]admin.Part, error) {
+func (s *selection) narrow(ctx context.Context, conn *pgx.Conn, found []states.Part) ([]states.Part, error) {
 	if s.action.Valid {
 		return s.narrowToAction(ctx, conn, found)
 	}
@@ -27,10 +29,10 @@ func (s *selection) narrow(ctx context.Context, conn *pgx.Conn, found []admin.Pa
 	}
 	withdrawn, err := admin.FindWithdrawals(ctx, conn, found)
 	maps.Copy(s.skipped, withdrawn)
-	return slices.DeleteFunc(found, func(part admin.Part) bool { return hasKey(withdrawn, part) }), err
+	return slices.DeleteFunc(found, func(part states.Part) bool { return hasKey(withdrawn, part) }), err
 }
 
-func (s *selection) narrowToAction(ctx context.Context, conn *pgx.Conn, found []admin.Part) ([]admin.Part, error) {
+func (s *selection) narrowToAction(ctx context.Context, conn *pgx.Conn, found []states.Part) ([]states.Part, error) {
 	changed, err := admin.PartsOfAction(ctx, conn, s.action.UUID)
 	if err != nil {
 		return nil, err
@@ -41,12 +43,12 @@ func (s *selection) narrowToAction(ctx context.Context, conn *pgx.Conn, found []
 	}
 
 	// A retry gets the dead letters back, and a resend the others. Each names what it leaves.
-	resends := s.states[0] == admin.Published
-	selected := make(map[admin.Part]bool, len(changed))
+	resends := s.states[0] == states.Published
+	selected := make(map[states.Part]bool, len(changed))
 	for _, part := range changed {
 		selected[part] = !resends || hasKey(withdrawn, part)
 	}
-	isFound := make(map[admin.Part]bool, len(found))
+	isFound := make(map[states.Part]bool, len(found))
 	for _, part := range found {
 		isFound[part] = true
 	}
@@ -56,7 +58,7 @@ func (s *selection) narrowToAction(ctx context.Context, conn *pgx.Conn, found []
 			s.skipped[part] = w
 		}
 	}
-	return slices.DeleteFunc(found, func(part admin.Part) bool { return !selected[part] }), nil
+	return slices.DeleteFunc(found, func(part states.Part) bool { return !selected[part] }), nil
 }
 
 func hasKey[K comparable, V any](m map[K]V, key K) bool {
@@ -66,7 +68,7 @@ func hasKey[K comparable, V any](m map[K]V, key K) bool {
 
 // SkippedNote returns the lines that count skipped deliveries, with the commands that send them. f
 // is the filter of the command that has skipped them.
-func SkippedNote(skipped map[admin.Part]admin.Withdrawal, f admin.Filter) string {
+func SkippedNote(skipped map[states.Part]reasons.Withdrawal, f admin.Filter) string {
 	if len(skipped) == 0 {
 		return ""
 	}

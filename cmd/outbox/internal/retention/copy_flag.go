@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/operate/archivefile"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -19,9 +20,9 @@ import (
 // are deleted.
 type CopyFlag struct {
 	app         *cli.App
-	Destination string         // the flag's value, or "" for no copy
-	table       pgx.Identifier // nil for a file and standard output
-	file        *admin.File    // nil until the first batch
+	Destination string            // the flag's value, or "" for no copy
+	table       pgx.Identifier    // nil for a file and standard output
+	file        *archivefile.File // nil until the first batch
 }
 
 // NewCopyFlag returns a --to flag that defaults to table.
@@ -74,7 +75,7 @@ func (c *CopyFlag) write(ctx context.Context, tx pgx.Tx, ids []int64) (err error
 	case c.Destination == "-":
 		return admin.CopyLines(c.app.Stdout)(ctx, tx, ids)
 	case c.file == nil:
-		c.file, err = admin.OpenFile(c.Destination)
+		c.file, err = archivefile.Open(c.Destination)
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.Destination, err)
 		}
@@ -101,7 +102,7 @@ func (c *CopyFlag) Check(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	}
 	if c.table == nil && c.Destination != "-" {
-		if err := admin.CheckFile(c.Destination); err != nil {
+		if err := archivefile.Check(c.Destination); err != nil {
 			return fmt.Errorf("%s: %w", c.Destination, err)
 		}
 		return nil

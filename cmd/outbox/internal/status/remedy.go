@@ -5,6 +5,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // remediesOf returns at least one remedy for the problem.
@@ -42,7 +43,7 @@ func ResumeCommandLine(subscriber string) string {
 
 // filterFlags returns the command-line flags that express a problem's filter.
 func filterFlags(f admin.Filter) (line string) {
-	if f.State != admin.Unpublished { // the default
+	if f.State != states.Unpublished { // the default
 		line += words.Flag("state", string(f.State))
 	}
 	line += words.Flag("type", f.EventType)

@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/schema"
@@ -185,11 +186,11 @@ func (s *statusReport) countTable() screen.Table {
 			{Title: "PUBLISHED/MIN"},
 		},
 		Rows: [][]screen.Cell{{
-			countCell(s.Number(admin.Pending), screen.Plain),
-			countCell(s.Number(admin.Held), screen.Warning),
-			countCell(s.Number(admin.Retrying), screen.Warning),
+			countCell(s.Number(states.Pending), screen.Plain),
+			countCell(s.Number(states.Held), screen.Warning),
+			countCell(s.Number(states.Retrying), screen.Warning),
 			{Text: screen.Until(s.At, s.NextRetry)},
-			countCell(s.Number(admin.Dead), screen.Bad),
+			countCell(s.Number(states.Dead), screen.Bad),
 			{Text: screen.Age(s.At, s.OldestAt)},
 			{Text: words.Count(int64(s.Rates.Published.Now()))},
 		}},
@@ -197,7 +198,7 @@ func (s *statusReport) countTable() screen.Table {
 }
 
 // countCell formats a count, coloured unless it is zero.
-func countCell(n admin.Number, tone screen.Tone) screen.Cell {
+func countCell(n states.Number, tone screen.Tone) screen.Cell {
 	if n.N == 0 {
 		tone = screen.Plain
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // NewSubscriberListCommand returns `outbox subscriber list`.
@@ -113,8 +114,8 @@ func (l subscriberList) Text(display screen.Screen) string {
 		t.Rows = append(t.Rows, []screen.Cell{
 			{Text: s.Name, Whole: s.hasProblem},
 			{Text: s.State, Tone: verdictTones[s.verdict]},
-			{Text: admin.Number{N: s.Lacks, AtLeast: s.LacksAtLeast}.String()},
-			countCell(admin.Number{N: s.Dead, AtLeast: s.DeadAtLeast}, screen.Bad),
+			{Text: states.Number{N: s.Lacks, AtLeast: s.LacksAtLeast}.String()},
+			countCell(states.Number{N: s.Dead, AtLeast: s.DeadAtLeast}, screen.Bad),
 			{Text: strings.Join(s.Types, ", ")},
 			{Text: strings.Join(s.AwaitedTypes, ", ")},
 		})

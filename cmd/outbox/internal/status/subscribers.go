@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // maxUnfoldedSubscribers is the number of subscribers up to which a terminal lists them all.
@@ -28,7 +29,7 @@ func (s *statusReport) subscribersText(display screen.Screen) string {
 			paused = append(paused, sub)
 		case hasOwnProblem(s.Overview, &sub):
 			troubled = append(troubled, sub)
-		case len(s.Subscribers) <= maxUnfoldedSubscribers || sub.Lacks != admin.Number{} || sub.Calls.Failed.Now() > 0:
+		case len(s.Subscribers) <= maxUnfoldedSubscribers || sub.Lacks != states.Number{} || sub.Calls.Failed.Now() > 0:
 			others = append(others, sub)
 		default:
 			state, _ := sub.State(s.At)

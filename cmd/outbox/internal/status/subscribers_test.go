@@ -9,12 +9,13 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 func TestOnlyQuietSubscribersFold(t *testing.T) {
 	t.Parallel()
 	notable := []admin.SubscriberStatus{
-		{Name: "g/lagging", Lacks: admin.Number{N: 5}},
+		{Name: "g/lagging", Lacks: states.Number{N: 5}},
 		{Name: "g/missing", Missing: true}, // the only one in its state
 		{Name: "g/paused", PausedAt: new(time.Unix(0, 0))},
 		{Name: "g/dead", Dead: 1},

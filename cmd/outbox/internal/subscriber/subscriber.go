@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -68,7 +69,7 @@ subscriber and then resume it.`,
 // delayNotes says why the subscriber gets no events now, if its receiver has requested a pause or
 // if it is missing.
 func delayNotes(ctx context.Context, app *cli.App, conn *pgx.Conn, name string) string {
-	pauses, err := admin.FindReceiverPauses(ctx, conn, admin.Part{Subscriber: name})
+	pauses, err := admin.FindReceiverPauses(ctx, conn, states.Part{Subscriber: name})
 	return events.PauseNotes(app, pauses, err) + events.MissingNote(ctx, app, conn, name)
 }
 

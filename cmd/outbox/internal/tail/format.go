@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -62,9 +62,9 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	switch {
 	case s.row.OccurredAt.IsZero():
 		clock = "infinity"
-	case s.row.State == admin.Published && s.row.PublishedAt != nil:
+	case s.row.State == states.Published && s.row.PublishedAt != nil:
 		took = screen.Duration(max(0, s.row.PublishedAt.Sub(s.row.OccurredAt)))
-	case s.row.State == admin.Retrying && display.Width > 0:
+	case s.row.State == states.Retrying && display.Width > 0:
 		took = screen.Until(time.Now(), s.row.NextRetryAt)
 	}
 
@@ -81,7 +81,7 @@ func (l *textFormat) line(display screen.Screen, s stateLine) string {
 	rest += eventType + strings.Repeat(" ", max(0, l.typeWidth-screen.Width(eventType)))
 	aggregate := "  " + words.Clean(s.row.Aggregate())
 	detail := ""
-	failed := s.row.State == admin.Retrying || s.row.State == admin.Dead
+	failed := s.row.State == states.Retrying || s.row.State == states.Dead
 	switch {
 	case failed:
 		detail = errtext.WithoutBrokerAddress(s.row.LastError)

@@ -5,15 +5,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 func TestFailureIsRecognisableOnATerminal(t *testing.T) {
 	t.Parallel()
 	const subscriber = "fulfilment/warehouse-reservation-projection-writer"
-	dead := stateLine{subscriber: subscriber, row: admin.Event{
-		ID: 1206, State: admin.Dead, OccurredAt: time.Now(),
+	dead := stateLine{subscriber: subscriber, row: states.Event{
+		ID: 1206, State: states.Dead, OccurredAt: time.Now(),
 		EventType: "com.example.billing.invoice.PaymentSucceeded.v2",
 		LastError: strings.Repeat("handle event: ", 13) + "no such account",
 	}}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // A page ends with the payload whose text reaches pageBytes, however small it is on disk.
@@ -42,7 +42,7 @@ func TestPagesAreBoundedByText(t *testing.T) {
 			defer conn.Release()
 			reader := &tail{conn: conn.Conn()}
 			for i := range c.sizes {
-				reader.pending = append(reader.pending, stateLine{row: admin.Event{ID: int64(i + 1)}, first: true})
+				reader.pending = append(reader.pending, stateLine{row: states.Event{ID: int64(i + 1)}, first: true})
 			}
 
 			var got []int

@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -36,7 +37,7 @@ func (t *tail) start(ctx context.Context, conn *pgx.Conn, newest int) error {
 		window, err := q.MatchNewest(ctx, eventsdb.MatchNewestParams{
 			After:    math.MinInt64,
 			UpTo:     math.MaxInt64,
-			State:    string(admin.All),
+			State:    string(states.All),
 			PageSize: startupWindow,
 		})
 		if err != nil {
@@ -86,15 +87,15 @@ func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) ([]int64, error) {
 	if n == 0 {
 		return nil, nil
 	}
-	states := t.states
-	if len(states) == 0 {
-		states = []admin.State{admin.All}
+	wanted := t.states
+	if len(wanted) == 0 {
+		wanted = []states.State{states.All}
 	}
 	var ids []int64
-	for _, state := range states {
+	for _, state := range wanted {
 		filter := t.filter
 		filter.State = state
-		list, err := admin.List(ctx, tx, filter, admin.Page{Limit: n, Newest: true})
+		list, err := admin.List(ctx, tx, filter, states.Page{Limit: n, Newest: true})
 		if err != nil {
 			return nil, err
 		}
@@ -190,10 +191,10 @@ func sameTime(a, b pgtype.Timestamptz) bool {
 }
 
 // readStates reads the current state of the events that pass the type and aggregate filters.
-func (t *tail) readStates(ctx context.Context, db admin.DB, ids []int64) ([]admin.Event, error) {
+func (t *tail) readStates(ctx context.Context, db admin.DB, ids []int64) ([]states.Event, error) {
 	events, err := admin.Read(ctx, db, ids)
 	f := t.filter
-	return slices.DeleteFunc(events, func(e admin.Event) bool {
+	return slices.DeleteFunc(events, func(e states.Event) bool {
 		return f.EventType != "" && f.EventType != e.EventType || !f.MatchesAggregate(e.AggregateType, e.AggregateID)
 	}), err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -68,7 +69,7 @@ unavailable, it reconnects and catches up. -o json prints events as sinks delive
 	flags := cmd.Flags()
 	flags.BoolVar(&failed, "failed", false, "only retrying events and dead letters")
 	state := events.AddStateFlag(cmd, "", "only events that are in this state, or reach it",
-		admin.Pending, admin.Retrying, admin.Dead, admin.Published)
+		states.Pending, states.Retrying, states.Dead, states.Published)
 	events.AddTypeAndAggregateFlags(app, cmd, &t.filter)
 	events.AddTextFlag(cmd, &t.filter.ErrorContains, "error-contains",
 		"only if the last error contains this `TEXT`, ignoring case")
@@ -82,9 +83,9 @@ unavailable, it reconnects and catches up. -o json prints events as sinks delive
 		case failed && state.Value != "":
 			return cli.UsageErrorf("give either --failed or --state, not both")
 		case failed:
-			t.states = []admin.State{admin.Retrying, admin.Dead}
+			t.states = []states.State{states.Retrying, states.Dead}
 		case state.Value != "":
-			t.states = []admin.State{admin.State(state.Value)}
+			t.states = []states.State{states.State(state.Value)}
 		}
 		return events.CheckFilter(t.filter)
 	}
@@ -123,9 +124,9 @@ type tail struct {
 	app           *cli.App
 	target        *database.Target
 	filter        admin.Filter
-	states        []admin.State // nil for all states
-	firstLineOnly bool          // whether later changes of an event are omitted
-	outcomeWait   time.Duration // see defaultOutcomeWait
+	states        []states.State // nil for all states
+	firstLineOnly bool           // whether later changes of an event are omitted
+	outcomeWait   time.Duration  // see defaultOutcomeWait
 	format        func([]stateLine) []byte
 
 	conn       *pgx.Conn // nil while disconnected

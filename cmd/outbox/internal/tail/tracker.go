@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 
 // stateLine is one line of output: the state of an event, or of its delivery to one subscriber.
 type stateLine struct {
-	row        admin.Event  // the event, with this line's state and error
+	row        states.Event // the event, with this line's state and error
 	subscriber string       // empty if the line is about the whole event
 	at         time.Time    // when a change was seen; zero for a new event
 	first      bool         // whether this is the event's first line, which shows its data
@@ -96,13 +96,13 @@ func (t tracker) evict() {
 // filtered out, and is dropped.
 func (t tracker) update(
 	ids []int64,
-	rows []admin.Event,
+	rows []states.Event,
 	now time.Time,
 	outcomeWait time.Duration,
 	matches func(stateLine) bool,
 ) (lines []stateLine) {
 	for _, id := range ids {
-		i := slices.IndexFunc(rows, func(r admin.Event) bool { return r.ID == id })
+		i := slices.IndexFunc(rows, func(r states.Event) bool { return r.ID == id })
 		if i < 0 {
 			delete(t, id)
 			continue
@@ -121,7 +121,7 @@ func (t tracker) update(
 		}
 		// The longer an event is tracked, the less often it is checked.
 		e.due = now.Add(min(max(now.Sub(e.since)/4, pollInterval), maxCheckInterval))
-		if rows[i].State == admin.Published {
+		if rows[i].State == states.Published {
 			delete(t, id)
 		}
 	}
@@ -130,15 +130,15 @@ func (t tracker) update(
 }
 
 // changes records the state in row, and returns the lines that differ from the previous state.
-func (e *trackedEvent) changes(row admin.Event, now time.Time, outcomeWait time.Duration) (changes []stateLine) {
+func (e *trackedEvent) changes(row states.Event, now time.Time, outcomeWait time.Duration) (changes []stateLine) {
 	reportChanges := !e.preexisting || len(e.lastState) > 0
-	if e.completesLate && row.State == admin.Published {
+	if e.completesLate && row.State == states.Published {
 		row.PublishedAt = &now
 	}
 	lines := stateLines(row)
 	for _, s := range lines {
 		state := fmt.Sprint(s.row.State, s.row.RetryCount, s.row.LastError)
-		inProgress := s.row.State == admin.Pending || s.row.State == admin.Waiting
+		inProgress := s.row.State == states.Pending || s.row.State == states.Waiting
 		switch {
 		case inProgress && now.Sub(e.since) < outcomeWait && !e.preexisting:
 			continue
@@ -159,9 +159,9 @@ func (e *trackedEvent) changes(row admin.Event, now time.Time, outcomeWait time.
 
 // stateLines returns a line for each subscriber that has failed the event, or else one line for the
 // whole event.
-func stateLines(row admin.Event) (lines []stateLine) {
+func stateLines(row states.Event) (lines []stateLine) {
 	for _, l := range row.LackedBy {
-		if l.State != admin.Waiting {
+		if l.State != states.Waiting {
 			s := stateLine{row: row, subscriber: events.SubscriberLabel(l.Subscriber)}
 			s.row.State = l.State
 			s.row.RetryCount = l.RetryCount
@@ -191,12 +191,12 @@ func (s stateLine) subscriberNames() string {
 }
 
 // hasState reports whether the line matches a value of --state.
-func (s stateLine) hasState(state admin.State) bool {
+func (s stateLine) hasState(state states.State) bool {
 	switch state {
-	case admin.Published:
+	case states.Published:
 		return s.row.PublishedAt != nil
-	case admin.Pending:
-		return s.row.State == admin.Pending || s.row.State == admin.Waiting || s.row.State == admin.Held
+	case states.Pending:
+		return s.row.State == states.Pending || s.row.State == states.Waiting || s.row.State == states.Held
 	}
 	return s.row.State == state
 }

@@ -7,21 +7,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 func TestFollowing(t *testing.T) {
 	t.Parallel()
 	start := time.Date(2026, 12, 17, 3, 14, 0, 0, time.UTC)
-	row := func(state admin.State, failures int, text string) admin.Event {
-		return admin.Event{ID: 1, State: state, OccurredAt: start, RetryCount: failures, LastError: text}
+	row := func(state states.State, failures int, text string) states.Event {
+		return states.Event{ID: 1, State: state, OccurredAt: start, RetryCount: failures, LastError: text}
 	}
-	lacks := func(state admin.State, failures int, text string) admin.Event {
-		return admin.Event{ID: 1, State: state, PublishedAt: &start, LackedBy: []admin.Lack{{Subscriber: "crm", State: state, RetryCount: failures, LastError: text}}}
+	lacks := func(state states.State, failures int, text string) states.Event {
+		return states.Event{ID: 1, State: state, PublishedAt: &start, LackedBy: []states.Delivery{{Subscriber: "crm", State: state, RetryCount: failures, LastError: text}}}
 	}
 	type look struct {
 		after time.Duration
-		rows  []admin.Event
+		rows  []states.Event
 		want  string // the new lines; those of an event that was shown before begin with +
 	}
 	for name, tt := range map[string]struct {
@@ -29,30 +29,30 @@ func TestFollowing(t *testing.T) {
 		looks []look
 	}{
 		"one line if the outcome comes soon": {false, []look{
-			{0, []admin.Event{row(admin.Pending, 0, "")}, ""},
-			{pollInterval, []admin.Event{row(admin.Published, 0, "")}, "published"},
+			{0, []states.Event{row(states.Pending, 0, "")}, ""},
+			{pollInterval, []states.Event{row(states.Published, 0, "")}, "published"},
 		}},
 		"two if it comes later": {false, []look{
-			{0, []admin.Event{row(admin.Pending, 0, "")}, ""},
-			{defaultOutcomeWait, []admin.Event{row(admin.Pending, 0, "")}, "pending"},
-			{time.Minute, []admin.Event{row(admin.Pending, 0, "")}, ""},
-			{time.Hour, []admin.Event{row(admin.Published, 0, "")}, "+published"},
+			{0, []states.Event{row(states.Pending, 0, "")}, ""},
+			{defaultOutcomeWait, []states.Event{row(states.Pending, 0, "")}, "pending"},
+			{time.Minute, []states.Event{row(states.Pending, 0, "")}, ""},
+			{time.Hour, []states.Event{row(states.Published, 0, "")}, "+published"},
 		}},
 		"one for each failure": {false, []look{
-			{0, []admin.Event{row(admin.Retrying, 1, "503")}, "retrying 503"},
-			{time.Second, []admin.Event{row(admin.Retrying, 1, "503")}, ""},
-			{time.Minute, []admin.Event{row(admin.Retrying, 2, "503")}, "+retrying 503"},
-			{time.Hour, []admin.Event{row(admin.Dead, 10, "422")}, "+dead 422"},
+			{0, []states.Event{row(states.Retrying, 1, "503")}, "retrying 503"},
+			{time.Second, []states.Event{row(states.Retrying, 1, "503")}, ""},
+			{time.Minute, []states.Event{row(states.Retrying, 2, "503")}, "+retrying 503"},
+			{time.Hour, []states.Event{row(states.Dead, 10, "422")}, "+dead 422"},
 		}},
 		"one for a subscriber that fails, and one when it has the event": {false, []look{
-			{0, []admin.Event{lacks(admin.Waiting, 0, "")}, ""},
-			{defaultOutcomeWait, []admin.Event{lacks(admin.Waiting, 0, "")}, "crm waiting"},
-			{time.Second, []admin.Event{lacks(admin.Retrying, 1, "503")}, "+crm retrying 503"},
-			{time.Minute, []admin.Event{row(admin.Published, 0, "")}, "+published after 1m0s"},
+			{0, []states.Event{lacks(states.Waiting, 0, "")}, ""},
+			{defaultOutcomeWait, []states.Event{lacks(states.Waiting, 0, "")}, "crm waiting"},
+			{time.Second, []states.Event{lacks(states.Retrying, 1, "503")}, "+crm retrying 503"},
+			{time.Minute, []states.Event{row(states.Published, 0, "")}, "+published after 1m0s"},
 		}},
 		"of an old event only what changes": {true, []look{
-			{0, []admin.Event{row(admin.Retrying, 3, "503")}, ""},
-			{time.Second, []admin.Event{row(admin.Retrying, 4, "503")}, "+retrying 503"},
+			{0, []states.Event{row(states.Retrying, 3, "503")}, ""},
+			{time.Second, []states.Event{row(states.Retrying, 4, "503")}, "+retrying 503"},
 		}},
 		"none of an event that is gone": {false, []look{{0, nil, ""}}},
 	} {
@@ -64,7 +64,7 @@ func TestFollowing(t *testing.T) {
 				var lines []string
 				for _, s := range f.update([]int64{1}, l.rows, start.Add(l.after), defaultOutcomeWait, func(stateLine) bool { return true }) {
 					line := strings.TrimSpace(fmt.Sprintf("%s %s %s", s.subscriberNames(), s.row.State, s.row.LastError))
-					if s.row.State == admin.Published && s.row.PublishedAt != nil {
+					if s.row.State == states.Published && s.row.PublishedAt != nil {
 						line += fmt.Sprint(" after ", s.row.PublishedAt.Sub(start))
 					}
 					if !s.at.IsZero() {
@@ -76,7 +76,7 @@ func TestFollowing(t *testing.T) {
 					t.Errorf("look %d: %q, want %q", i, got, l.want)
 				}
 			}
-			if last := tt.looks[len(tt.looks)-1].rows; (last == nil || last[0].State == admin.Published) && len(f) > 0 {
+			if last := tt.looks[len(tt.looks)-1].rows; (last == nil || last[0].State == states.Published) && len(f) > 0 {
 				t.Error("it is still followed")
 			}
 		})

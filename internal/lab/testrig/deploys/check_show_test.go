@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // inspect checks what operators are told. Outcomes are written after bookings, so an answer gets
@@ -54,7 +56,7 @@ func (p *player) checkShow(e *event) error {
 	}
 	for _, outcome := range detail.Outcomes {
 		p.tally.answers.Add(1)
-		if outcome.Answer == admin.AnswerUnknown {
+		if outcome.Answer == delivery.Unknown {
 			p.tally.unknown.Add(1)
 		}
 	}
@@ -62,16 +64,18 @@ func (p *player) checkShow(e *event) error {
 }
 
 // outcomeFor returns a subscriber's outcome. Leaving a subscriber out means "not subscribed".
-func outcomeFor(detail *admin.Detail, name string) admin.Outcome {
+func outcomeFor(detail *admin.Detail, name string) delivery.Outcome {
 	for _, outcome := range detail.Outcomes {
 		if outcome.Subscriber == name {
 			return outcome
 		}
 	}
-	return admin.Outcome{Answer: admin.AnswerNotSubscribed, Reason: "not listed"}
+	return delivery.Outcome{Answer: delivery.NotSubscribed, Reason: "not listed"}
 }
 
-func isDead(o admin.Outcome) bool { return o.Outstanding != nil && o.Outstanding.State == admin.Dead }
+func isDead(o delivery.Outcome) bool {
+	return o.Outstanding != nil && o.Outstanding.State == states.Dead
+}
 
 // mayLack reports whether Outbox may count e as outstanding for s.
 func (m *model) mayLack(s *subscriber, e *event) bool {
@@ -79,25 +83,25 @@ func (m *model) mayLack(s *subscriber, e *event) bool {
 }
 
 // contradiction returns the fact that makes an outcome false, or "".
-func (m *model) contradiction(s *subscriber, e *event, o admin.Outcome) string {
+func (m *model) contradiction(s *subscriber, e *event, o delivery.Outcome) string {
 	d := s.debts[e]
 	w := s.withdrawn[e]
 	switch {
-	case o.Answer == admin.AnswerUnknown:
+	case o.Answer == delivery.Unknown:
 		return ""
-	case w != nil && w.discarded && s.registered && o.Answer != admin.AnswerDiscarded:
+	case w != nil && w.discarded && s.registered && o.Answer != delivery.Discarded:
 		return "it is withdrawn and discarded"
 	case w != nil && !w.discarded && !isDead(o) && (s.running || o.Withdrawal == nil):
 		return "it is withdrawn"
-	case o.Answer == admin.AnswerDiscarded && (!e.discarded || !e.blurred && (s.handled[e] || d.duty == must)):
+	case o.Answer == delivery.Discarded && (!e.discarded || !e.blurred && (s.handled[e] || d.duty == must)):
 		return "nobody has discarded it"
-	case o.Answer == admin.AnswerDelivered && !s.handled[e]:
+	case o.Answer == delivery.Delivered && !s.handled[e]:
 		return "it is not booked"
-	case o.Answer == admin.AnswerNotSubscribed && s.handled[e] && !e.backfilled:
+	case o.Answer == delivery.NotSubscribed && s.handled[e] && !e.backfilled:
 		return "it is booked"
-	case o.Answer == admin.AnswerNotSubscribed && d.duty == must:
+	case o.Answer == delivery.NotSubscribed && d.duty == must:
 		return "it is owed"
-	case o.Answer == admin.AnswerOutstanding && !m.mayLack(s, e):
+	case o.Answer == delivery.Outstanding && !m.mayLack(s, e):
 		return "it is not owed"
 	case isDead(o) && d.backlog && !e.failed:
 		return "it should wait, and not be dead"
