@@ -25,7 +25,7 @@ func lastAttempt(t *testing.T, events []*event.Event, h dispatch.Handler, middle
 	d := newDispatcher(t, dispatch.Config{MaxAttempts: 1})
 	d.Use(middleware...)
 	must(t, d.Subscribe(eventType, "s", h))
-	d.DeliverBatch(t.Context(), 0, events, func(o []dispatch.Outcome) { outcomes = o })
+	deliverAndReport(t.Context(), d, events, func(o []dispatch.Outcome) { outcomes = o })
 	return outcomes
 }
 

@@ -35,7 +35,7 @@ func deliverBatch(ctx context.Context, d *dispatch.Dispatcher, types ...string) 
 		events[i] = newEvent()
 		events[i].Type = types[i]
 	}
-	d.DeliverBatch(ctx, 0, events, func(o []dispatch.Outcome) { outcomes = o })
+	deliverAndReport(ctx, d, events, func(o []dispatch.Outcome) { outcomes = o })
 	return outcomes
 }
 
@@ -160,7 +160,7 @@ func TestFailureInABatchHoldsBackItsAggregate(t *testing.T) {
 			events[3].Type = "Other"
 			events[4].Type = "Other"
 			var outcomes []dispatch.Outcome
-			d.DeliverBatch(t.Context(), 0, events, func(o []dispatch.Outcome) { outcomes = o })
+			deliverAndReport(t.Context(), d, events, func(o []dispatch.Outcome) { outcomes = o })
 			wantEqual(t, "outcomes", kindsOf(outcomes), tc.kinds)
 			wantEqual(t, "events of the second handler", second.got, tc.second)
 			wantEqual(t, "OfBatch of event 1", outcomes[0].OfBatch, tc.ofBatch)
@@ -210,5 +210,16 @@ func TestBatchCall(t *testing.T) {
 		wantEqual(t, "a wrapped plain handler takes batches", d.TakesBatches(0, eventType), false)
 		wantEqual(t, "outcome", kindsOf(deliverBatch(t.Context(), d, "A")), "delivered")
 		wantEqual(t, "duration of the call with its middleware", seen.calls[0].Took, time.Second)
+	})
+}
+
+// deliverAndReport delivers a batch to the first subscriber and reports its outcomes, as the poller
+// does.
+func deliverAndReport(ctx context.Context, d *dispatch.Dispatcher, events []*event.Event, done func([]dispatch.Outcome)) {
+	d.DeliverBatch(ctx, 0, events, func(outcomes []dispatch.Outcome) {
+		for i, out := range outcomes {
+			d.Report(0, events[i], out)
+		}
+		done(outcomes)
 	})
 }

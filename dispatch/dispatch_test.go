@@ -345,7 +345,7 @@ func panicsDeepInside(context.Context, *event.Event) error { panic("deep") }
 func TestReportLogsWhatIsStored(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
-	d, err := dispatch.New(dispatch.Config{CallerReports: true, Log: zerolog.New(&log).Level(zerolog.InfoLevel)})
+	d, err := dispatch.New(dispatch.Config{Log: zerolog.New(&log).Level(zerolog.InfoLevel)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -354,9 +354,10 @@ func TestReportLogsWhatIsStored(t *testing.T) {
 	}
 	for i := range 40 {
 		e := &event.Event{Type: "Paid", Attempt: 1}
-		stored := d.Dispatch(t.Context(), 0, e)
-		stored.Free = i%2 == 0
-		d.Report(0, e, stored)
+		d.Deliver(t.Context(), 0, e, func(stored dispatch.Outcome) {
+			stored.Free = i%2 == 0
+			d.Report(0, e, stored)
+		})
 	}
 	counted := strings.Count(log.String(), `"counted":true`)
 	free := strings.Count(log.String(), `"counted":false`)

@@ -38,9 +38,6 @@ type Config struct {
 	// Failed is invoked for each failed attempt when it is logged. It is not invoked for failures
 	// that never count, such as [RetryAfter]. Optional.
 	Failed func(Failure)
-	// CallerReports makes the caller responsible for logging failed attempts, with
-	// [Dispatcher.Report]. That lets the caller decide first whether an attempt counts.
-	CallerReports bool
 	// HandledElsewhere reports whether another group handles events of this type that were received
 	// from other services. If so, they do not become dead letters in this group. Optional.
 	HandledElsewhere func(eventType string) bool
@@ -89,7 +86,7 @@ func New(cfg Config) (*Dispatcher, error) {
 			Policy:      cmp.Or(cfg.Retry, DefaultRetry()),
 			MaxAttempts: cmp.Or(cfg.MaxAttempts, DefaultMaxAttempts),
 		},
-		Impatient:  cfg.Retry == ImpatientRetry{} || cfg.Retry == nodelay.Policy{},
+		Impatient:  cfg.Retry == nodelay.Policy{},
 		CallPolicy: d.policyDelay,
 	}
 	return d, nil

@@ -59,7 +59,7 @@ func TestReportLogsOnlyCalls(t *testing.T) {
 		"a call that has never started": {dispatch.Outcome{Kind: dispatch.Untouched}, 0},
 		"a skipped event":               {dispatch.Outcome{Kind: dispatch.Dead, Passed: true, Ended: time.Now()}, 0},
 	} {
-		d, seen := newObserved(t, dispatch.Config{CallerReports: true})
+		d, seen := newObserved(t, dispatch.Config{})
 		subscribe(t, d, "mail", succeed)
 		d.Report(0, newEvent(), tc.stored)
 		wantEqual(t, "log lines for "+name, strings.Count(seen.String(), "\n"), tc.lines)

@@ -116,7 +116,7 @@ func TestReceivedEventsAreNotSentOn(t *testing.T) {
 			}
 			sink.got = nil
 			var outcomes []dispatch.Outcome
-			d.DeliverBatch(t.Context(), 0, events, func(o []dispatch.Outcome) { outcomes = o })
+			deliverAndReport(t.Context(), d, events, func(o []dispatch.Outcome) { outcomes = o })
 			// Event 5 is not attempted, because event 4 of the same aggregate has failed.
 			kinds := fmt.Sprintf("%[1]s delivered %[1]s retry untouched delivered", passedBy)
 			wantEqual(t, "outcomes in a batch", kindsOf(outcomes), kinds)
@@ -153,7 +153,7 @@ func TestRefusedMessages(t *testing.T) {
 				}
 			}
 			outcomes := []dispatch.Outcome{d.Dispatch(t.Context(), 0, e)}
-			d.DeliverBatch(t.Context(), 0, []*event.Event{e}, func(o []dispatch.Outcome) { outcomes = append(outcomes, o...) })
+			deliverAndReport(t.Context(), d, []*event.Event{e}, func(o []dispatch.Outcome) { outcomes = append(outcomes, o...) })
 			for _, got := range outcomes {
 				if got.Kind != want.Kind || got.Error != want.Error || len(all.got) > 0 {
 					t.Errorf("named %t, received %t: %+v, and the subscriber got %v", named, received, got, all.got)
@@ -218,7 +218,7 @@ func TestRetryOfASkippedEventStaysDead(t *testing.T) {
 			e.Attempt = 11
 
 			outcomes := []dispatch.Outcome{d.Dispatch(t.Context(), 0, e)}
-			d.DeliverBatch(t.Context(), 0, []*event.Event{e}, func(o []dispatch.Outcome) { outcomes = append(outcomes, o...) })
+			deliverAndReport(t.Context(), d, []*event.Event{e}, func(o []dispatch.Outcome) { outcomes = append(outcomes, o...) })
 			for _, got := range outcomes {
 				wantEqual(t, "outcome", got.Kind, dispatch.Dead)
 				wantEqual(t, "advice in "+got.Error, strings.Contains(got.Error, "then discard"), true)

@@ -52,13 +52,6 @@ func Ladder(steps ...time.Duration) RetryPolicy {
 //   - newBackOff must return a new value each time: a BackOff is not safe for concurrent use.
 func BackOff(newBackOff func() backoff.BackOff) RetryPolicy { return retry.BackOff{New: newBackOff} }
 
-// ImpatientRetry is a policy for tests that retries at once. As [Config.Retry], it also removes the
-// delays of [WithRetry].
-type ImpatientRetry struct{}
-
-// Delay implements [RetryPolicy].
-func (ImpatientRetry) Delay(int) (time.Duration, bool) { return 0, true }
-
 // WithRetry overrides [Config.Retry] for all subscriptions with the same subscriber name.
 func WithRetry(policy RetryPolicy) SubscribeOption {
 	return func(s *subscription) {

@@ -125,6 +125,7 @@ func prepare(
 		Types:                d.Types(),
 		Audience:             d.Audience,
 		Deliver:              d.Deliver,
+		Report:               d.Report,
 		Unclaimed:            d.Unclaimed,
 		TakesBatches:         d.TakesBatches,
 		DeliverBatch:         d.DeliverBatch,

@@ -35,7 +35,7 @@ func (o Options) Merge(added Options) (Options, error) {
 // Scheduler applies the retry settings of a dispatcher.
 type Scheduler struct {
 	Defaults Options
-	// Impatient removes all delays: see dispatch.ImpatientRetry.
+	// Impatient removes all delays: see nodelay.Policy.
 	Impatient bool
 	// CallPolicy calls a policy, which is user code, and recovers from its panics.
 	CallPolicy func(p Policy, attempt int) (time.Duration, bool)

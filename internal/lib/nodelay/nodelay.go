@@ -3,7 +3,8 @@ package nodelay
 
 import "time"
 
-// Policy acts as dispatch.ImpatientRetry, and also makes the dispatcher ignore rate limits.
+// Policy retries at once. As dispatch.Config.Retry, it also removes the delays of WithRetry, and
+// makes the dispatcher ignore rate limits.
 type Policy struct{}
 
 // Delay implements dispatch.RetryPolicy.
