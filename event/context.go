@@ -39,7 +39,7 @@ func linksOf(ctx context.Context) links {
 
 // NewContext returns a context that carries e as the event being handled. The worker calls it for
 // each delivery, so that events published by the handler record e as their cause. It overrides any
-// correlation id, causation id and trace parent set earlier.
+// correlation id and causation id set earlier.
 func NewContext(ctx context.Context, e *Event) context.Context {
 	if e == nil {
 		return context.WithValue(ctx, contextKey{}, links{})
@@ -85,18 +85,8 @@ func CausationID(ctx context.Context) string {
 	return id.String()
 }
 
-// WithTraceParent returns a context that sets metadata.traceparent (W3C Trace Context) on the
-// events published with it. An OpenTelemetry span in the context takes precedence. An empty
-// traceParent removes the value.
-func WithTraceParent(ctx context.Context, traceParent string) context.Context {
-	l := linksOf(ctx)
-	l.traceParent = traceParent
-	l.traceState = ""
-	return context.WithValue(ctx, contextKey{}, l)
-}
-
-// TraceParent returns the trace context for events published with ctx. It is the value set by
-// [WithTraceParent], or else the trace context of the event being handled, or else "".
+// TraceParent returns the trace context for events published with ctx. It is that of the event
+// being handled, or else "".
 func TraceParent(ctx context.Context) string {
 	return linksOf(ctx).traceParent
 }

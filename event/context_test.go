@@ -32,15 +32,15 @@ func TestContext(t *testing.T) {
 		},
 		"ids can be set": {
 			func(ctx context.Context) context.Context {
-				return event.WithTraceParent(event.WithCausationID(event.WithCorrelationID(ctx, "request"), other), "span")
+				return event.WithCausationID(event.WithCorrelationID(ctx, "request"), other)
 			},
-			links{"request", other.String(), "span", ""},
+			links{"request", other.String(), "", ""},
 		},
 		"a handler can set its own": {
 			func(ctx context.Context) context.Context {
-				return event.WithTraceParent(event.WithCausationID(event.WithCorrelationID(event.NewContext(ctx, handled), "request"), other), "span")
+				return event.WithCausationID(event.WithCorrelationID(event.NewContext(ctx, handled), "request"), other)
 			},
-			links{"request", other.String(), "span", ""},
+			links{"request", other.String(), "trace", "a=1"},
 		},
 		"a handler can set one and keep the others": {
 			func(ctx context.Context) context.Context {
@@ -48,11 +48,11 @@ func TestContext(t *testing.T) {
 			},
 			links{"request", cause.String(), "trace", "a=1"},
 		},
-		"a handler can remove them": {
+		"a handler can remove the ids": {
 			func(ctx context.Context) context.Context {
-				return event.WithTraceParent(event.WithCausationID(event.WithCorrelationID(event.NewContext(ctx, handled), ""), uuid.Nil), "")
+				return event.WithCausationID(event.WithCorrelationID(event.NewContext(ctx, handled), ""), uuid.Nil)
 			},
-			links{},
+			links{"", "", "trace", "a=1"},
 		},
 		"what the worker's own context carries does not reach its handlers": {
 			func(ctx context.Context) context.Context {

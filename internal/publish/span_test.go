@@ -75,7 +75,7 @@ func TestSpans(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			span := facts{}
 			ctx := spans.WithProvider(t.Context(), recorder{facts: span})
-			test(event.WithTraceParent(ctx, ofHandledEvent), t, span)
+			test(inHandlerOf(ctx, ofHandledEvent), t, span)
 			for fact, value := range want {
 				expect.Equal(t, "the span's "+fact, span[fact], value)
 			}
@@ -119,8 +119,13 @@ func TestSpans(t *testing.T) {
 	})
 
 	t.Run("without a provider, even a malformed traceparent is passed on", func(t *testing.T) {
-		id, err := outbox.PublishWithoutTransaction(event.WithTraceParent(t.Context(), "malformed"), conn, placed(1))
+		id, err := outbox.PublishWithoutTransaction(inHandlerOf(t.Context(), "malformed"), conn, placed(1))
 		expect.NoError(t, err)
 		expect.Equal(t, "stored traceparent", metadataOf(t, conn, id).TraceParent, "malformed")
 	})
+}
+
+// inHandlerOf returns the context of a handler whose event has the given traceparent.
+func inHandlerOf(ctx context.Context, traceParent string) context.Context {
+	return event.NewContext(ctx, &event.Event{Metadata: event.Metadata{TraceParent: traceParent}})
 }

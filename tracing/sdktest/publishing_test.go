@@ -159,14 +159,12 @@ func TestWhichTraceContextIsStored(t *testing.T) {
 				ctx:  func(ctx context.Context) context.Context { return trace.ContextWithRemoteSpanContext(ctx, local) },
 				want: event.Metadata{TraceParent: localText, TraceState: "vendor=1"},
 			},
-			"of the event being handled":                    {ctx: inHandler, want: event.Metadata{TraceParent: foreign, TraceState: "a=1"}},
-			"of WithTraceParent, which has no tracestate":   {ctx: func(ctx context.Context) context.Context { return event.WithTraceParent(inHandler(ctx), localText) }, want: event.Metadata{TraceParent: localText}},
-			"of WithTraceParent, letter by letter":          {ctx: func(ctx context.Context) context.Context { return event.WithTraceParent(ctx, "cc"+foreign[2:]+"-x") }, want: event.Metadata{TraceParent: "cc" + foreign[2:] + "-x"}},
-			"of WithTraceParent, though nothing knows it":   {ctx: func(ctx context.Context) context.Context { return event.WithTraceParent(ctx, "trace") }, want: event.Metadata{TraceParent: "trace"}},
-			"of the span rather than of the event":          {ctx: func(ctx context.Context) context.Context { return trace.ContextWithSpanContext(inHandler(ctx), local) }, want: event.Metadata{TraceParent: localText, TraceState: "vendor=1"}},
-			"of the message rather than of anything":        {message: "mine", ctx: func(ctx context.Context) context.Context { return trace.ContextWithSpanContext(inHandler(ctx), local) }, want: event.Metadata{TraceParent: "mine"}},
-			"of the message, without another's tracestate":  {message: foreign, ctx: inHandler, want: event.Metadata{TraceParent: foreign}},
-			"none where WithTraceParent has taken it away ": {ctx: func(ctx context.Context) context.Context { return event.WithTraceParent(inHandler(ctx), "") }},
+			"of the event being handled":                   {ctx: inHandler, want: event.Metadata{TraceParent: foreign, TraceState: "a=1"}},
+			"of the event, letter by letter":               {ctx: func(ctx context.Context) context.Context { return inHandlerOf(ctx, "cc"+foreign[2:]+"-x") }, want: event.Metadata{TraceParent: "cc" + foreign[2:] + "-x"}},
+			"of the event, though nothing knows it":        {ctx: func(ctx context.Context) context.Context { return inHandlerOf(ctx, "trace") }, want: event.Metadata{TraceParent: "trace"}},
+			"of the span rather than of the event":         {ctx: func(ctx context.Context) context.Context { return trace.ContextWithSpanContext(inHandler(ctx), local) }, want: event.Metadata{TraceParent: localText, TraceState: "vendor=1"}},
+			"of the message rather than of anything":       {message: "mine", ctx: func(ctx context.Context) context.Context { return trace.ContextWithSpanContext(inHandler(ctx), local) }, want: event.Metadata{TraceParent: "mine"}},
+			"of the message, without another's tracestate": {message: foreign, ctx: inHandler, want: event.Metadata{TraceParent: foreign}},
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -194,7 +192,7 @@ func TestWhichTraceContextIsStored(t *testing.T) {
 			"a root":                   {},
 			"a child of a remote span": {func(ctx context.Context) context.Context { return trace.ContextWithRemoteSpanContext(ctx, local) }, local.TraceID()},
 			"a child of the trace of the event being handled": {inHandler, spans.Parse(foreign, "").TraceID()},
-			"a root where the inherited one is malformed":     {func(ctx context.Context) context.Context { return event.WithTraceParent(ctx, "trace") }, trace.TraceID{}},
+			"a root where the inherited one is malformed":     {func(ctx context.Context) context.Context { return inHandlerOf(ctx, "trace") }, trace.TraceID{}},
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -360,4 +358,9 @@ func publishAll(ctx context.Context, pool *pgxpool.Pool, messages ...outbox.Mess
 		return err
 	})
 	return ids, err
+}
+
+// inHandlerOf returns the context of a handler whose event has the given traceparent.
+func inHandlerOf(ctx context.Context, traceParent string) context.Context {
+	return event.NewContext(ctx, &event.Event{Metadata: event.Metadata{TraceParent: traceParent}})
 }

@@ -18,7 +18,6 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/sink/brokertest"
@@ -92,8 +91,9 @@ func newScenario(t *testing.T) *scenario {
 	_, err = sc.pool.Exec(t.Context(), "CREATE TABLE booked (kind text, id bigint, amount int)")
 	expect.NoError(t, err)
 	for _, id := range allEvents {
-		ctx := event.WithTraceParent(outbox.WithCorrelationID(t.Context(), correlationOf(id)), traceParentOf(id))
-		_, err := outbox.PublishWithoutTransaction(ctx, sc.pool, sc.paid.Message(id, payment{amount}))
+		m := sc.paid.Message(id, payment{amount})
+		m.TraceParent = traceParentOf(id)
+		_, err := outbox.PublishWithoutTransaction(outbox.WithCorrelationID(t.Context(), correlationOf(id)), sc.pool, m)
 		expect.NoError(t, err)
 	}
 	return sc
