@@ -15,7 +15,7 @@ import (
 
 // webhookRoute starts a receiver that answers after the time of a round trip.
 func webhookRoute() (*measure.Route, error) {
-	const senders = sink.DefaultWebhookConcurrency
+	const senders = 64 // the default of sink.WebhookConfig.Concurrency
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // the sender sees any error
 		time.Sleep(2 * oneWayDelay)

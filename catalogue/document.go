@@ -2,8 +2,10 @@
 // detects changes that would break subscribers.
 //
 // Call [Test] in a test to keep a catalogue file in sync with the service's event definitions.
-// [Check] compares two revisions of that file, and [Document.Markdown] renders it. The command
-// `outbox catalogue` does both from the command line.
+// The command `outbox catalogue` compares two revisions of that file, and renders it as Markdown.
+//
+// Test and the types of its parameters are for services. The other exported names serve that
+// command, and can change in any release.
 package catalogue
 
 import (
@@ -124,8 +126,8 @@ func (d *Document) JSON() []byte {
 	return text.Bytes()
 }
 
-// Title returns the name of the service.
-func (d *Document) Title() string {
+// title returns the name of the service.
+func (d *Document) title() string {
 	var info struct{ Title string }
 	_ = json.Unmarshal(d.Info, &info) // the title stays empty if Info is missing
 	return info.Title
@@ -139,7 +141,7 @@ func Merge(documents ...*Document) *Document {
 	}
 	var titles []string
 	for _, d := range documents {
-		titles = append(titles, d.Title())
+		titles = append(titles, d.title())
 	}
 	merged, _ := New(strings.Join(titles, ", ")) // cannot fail without definitions
 	for i, d := range documents {

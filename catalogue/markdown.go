@@ -73,7 +73,7 @@ func (d *Document) Markdown() string {
 		fmt.Fprintf(&attention, "- Not understood: %s.\n", escape(part))
 	}
 
-	text := "# Events of " + escape(d.Title()) + "\n\n"
+	text := "# Events of " + escape(d.title()) + "\n\n"
 	if len(events)+len(d.skipped) == 0 {
 		text += "There are none.\n"
 	} else {

@@ -3,6 +3,7 @@ package outboxtest_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,8 +49,11 @@ func TestUnsubscribed(t *testing.T) {
 			g.Deliver(t, db, func(w *outbox.Worker) {
 				_ = w.Subscribe(eventType, subscriber, outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 			})
-			if got := outboxtest.Unsubscribed(t, db); !slices.Equal(got, want) {
-				t.Errorf("after %q of group %q: %v, want %v", subscriber, g, got, want)
+			failure := &failureRecorder{TB: t}
+			outboxtest.RequireSubscribed(failure, db)
+			got, _, _ := strings.Cut(strings.TrimPrefix(failure.text, "no subscriber for "), ":")
+			if got != strings.Join(want, ", ") {
+				t.Errorf("after %q of group %q: %q, want %v", subscriber, g, failure.text, want)
 			}
 		}
 		publish(t, db, placed.Message(7, order{}), shipped.Message(7, "by sea"))

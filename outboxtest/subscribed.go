@@ -16,21 +16,16 @@ SELECT ARRAY(
     WHERE NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE e.event_type LIKE ANY (s.patterns))
     ORDER BY 1)`
 
-// Unsubscribed returns the types of the published and scheduled events that have no subscriber in
-// any group. In production, such events become dead letters. Call [Deliver] for every group first,
+// RequireSubscribed fails the test if a published or scheduled event has no subscriber in any
+// group. In production, such events become dead letters. Call [Deliver] for every group first,
 // because that registers the subscribers.
-func Unsubscribed(t testing.TB, db *DB) (eventTypes []string) {
-	t.Helper()
-	if err := db.QueryRow(t.Context(), unsubscribedSQL).Scan(&eventTypes); err != nil {
-		t.Fatalf("outboxtest: find events without a subscriber: %v", err)
-	}
-	return eventTypes
-}
-
-// RequireSubscribed fails the test if [Unsubscribed] returns any event type.
 func RequireSubscribed(t testing.TB, db *DB) {
 	t.Helper()
-	if types := Unsubscribed(t, db); len(types) > 0 {
+	var types []string
+	if err := db.QueryRow(t.Context(), unsubscribedSQL).Scan(&types); err != nil {
+		t.Fatalf("outboxtest: find events without a subscriber: %v", err)
+	}
+	if len(types) > 0 {
 		t.Fatalf("no subscriber for %s: in production these events become dead letters", strings.Join(types, ", "))
 	}
 }

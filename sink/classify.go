@@ -15,9 +15,9 @@ import (
 	"github.com/outbox/outbox/internal/lib/signature"
 )
 
-// DefaultWebhookPermanent returns the default of [WebhookConfig.Permanent]: 410 Gone, 413 Content
+// defaultWebhookPermanent returns the default of [WebhookConfig.Permanent]: 410 Gone, 413 Content
 // Too Large and 422 Unprocessable Content.
-func DefaultWebhookPermanent() []int {
+func defaultWebhookPermanent() []int {
 	return []int{http.StatusGone, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
 }
 
@@ -41,7 +41,7 @@ func CheckPermanent(status int) error {
 // default.
 func permanentStatuses(given []int) ([]int, error) {
 	if given == nil {
-		given = DefaultWebhookPermanent()
+		given = defaultWebhookPermanent()
 	}
 	var errs []error
 	for _, status := range given {

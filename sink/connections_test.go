@@ -97,7 +97,7 @@ func TestBusyConnectionIsRenewedAndFinishes(t *testing.T) {
 	for range 2 {
 		go func() { results <- w.Handle(t.Context(), newEvent(1)) }()
 		receive(t, server.arrived, "the request")
-		pass(DefaultWebhookConnectionAge)
+		pass(defaultWebhookConnectionAge)
 	}
 	server.hold.Unlock()
 	for range 2 {

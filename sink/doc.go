@@ -83,4 +83,9 @@
 // Open it with [ParseSource], and pass it to [github.com/outbox/outbox/inbox.Inbox.Consume].
 // It is unrelated to the configuration fields named Source, which hold the CloudEvents attribute
 // that identifies the sender.
+//
+// # Names for the other modules
+//
+// [CheckHeader], [CheckPermanent] and [TokenFile] serve the command `outbox`, and [Broken] serves
+// the brokers' modules. They can change in any release.
 package sink

@@ -17,7 +17,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/internal/lib/values"
 )
@@ -57,10 +56,6 @@ type PartialChecker interface {
 	// follows "not checked:", such as "whether the user may publish to the exchange".
 	Unchecked() []string
 }
-
-// Later is the same as [dispatch.Blocked]. It wraps an error by which the broker rejects this event
-// for now, but may accept events for other destinations.
-func Later(err error) error { return dispatch.Blocked(err) }
 
 // Broken replaces the error of a closed or timed-out connection with a short, stable message. Go's
 // own text is just "EOF", or contains a local port that differs each time. Other errors are

@@ -25,14 +25,12 @@ import (
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
-// Defaults of [WebhookConfig], equal to those of the worker.
+// Defaults of [WebhookConfig]. The first two equal those of the worker.
 const (
-	DefaultWebhookTimeout     = 30 * time.Second
-	DefaultWebhookConcurrency = 64
+	defaultWebhookTimeout       = 30 * time.Second
+	defaultWebhookConcurrency   = 64
+	defaultWebhookConnectionAge = time.Minute
 )
-
-// DefaultWebhookConnectionAge is the default of [WebhookConfig].MaxConnectionAge.
-const DefaultWebhookConnectionAge = time.Minute
 
 // WebhookConfig configures a [Webhook].
 type WebhookConfig struct {
@@ -81,7 +79,7 @@ type WebhookConfig struct {
 	// Permanent lists the statuses that make an event a dead letter without retries, because the
 	// receiver will never accept it. If several events in a row get such a status, all but the
 	// first are retried: see [dispatch.Permanent]. Every other status outside 2xx is retried. Nil
-	// selects [DefaultWebhookPermanent], and an empty slice makes no status permanent.
+	// selects 410, 413 and 422, and an empty slice makes no status permanent.
 	Permanent []int
 
 	// Timeout limits one request, from dialing until the response header arrives. Defaults to 30 s.
@@ -169,8 +167,8 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		return nil, fmt.Errorf("webhook sink: %w", err)
 	}
 
-	concurrency := cmp.Or(cfg.Concurrency, DefaultWebhookConcurrency)
-	maxAge := cmp.Or(cfg.MaxConnectionAge, DefaultWebhookConnectionAge)
+	concurrency := cmp.Or(cfg.Concurrency, defaultWebhookConcurrency)
+	maxAge := cmp.Or(cfg.MaxConnectionAge, defaultWebhookConnectionAge)
 	w := &Webhook{
 		name:            (&url.URL{Scheme: address.Scheme, Host: address.Host, Path: address.Path, RawPath: address.RawPath}).String(),
 		secrets:         redact.Of(address),
@@ -181,7 +179,7 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		structured:      cfg.Structured,
 		keys:            keys,
 		permanent:       permanent,
-		timeout:         cmp.Or(cfg.Timeout, DefaultWebhookTimeout),
+		timeout:         cmp.Or(cfg.Timeout, defaultWebhookTimeout),
 		connections:     newConnections(cfg.Transport, concurrency, maxAge),
 		log:             cfg.Log,
 		warnedOfGone:    new(atomic.Bool),

@@ -78,7 +78,7 @@ func (m *Message) aggregateAttributesInHeaders() aggregateAttributes {
 			name, ok := strings.CutPrefix(strings.ToLower(h.Name), prefix)
 			switch {
 			case ok && prefix == "ce-" && !fromSink:
-				prefixed.add(name, ParseHeaderValue(h.Value))
+				prefixed.add(name, parseHeaderValue(h.Value))
 			case ok:
 				prefixed.add(name, h.Value)
 			}

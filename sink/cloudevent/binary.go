@@ -106,9 +106,9 @@ var (
 	quotedPair   = regexp.MustCompile(`\\(.)`)
 )
 
-// ParseHeaderValue reverses [HeaderValue]. It also accepts a value in double quotes, as the HTTP
+// parseHeaderValue reverses [HeaderValue]. It also accepts a value in double quotes, as the HTTP
 // binding requires.
-func ParseHeaderValue(value string) string {
+func parseHeaderValue(value string) string {
 	if strings.HasPrefix(value, `"`) && quotedString.MatchString(value) {
 		value = quotedPair.ReplaceAllString(value[1:len(value)-1], "$1")
 	}

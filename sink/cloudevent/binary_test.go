@@ -81,8 +81,8 @@ func TestHeaderValue(t *testing.T) {
 func FuzzHeaderValue(f *testing.F) {
 	f.Add(`"100% \"é\""`)
 	f.Fuzz(func(t *testing.T, text string) {
-		text = strings.ToValidUTF8(ParseHeaderValue(text), "")
-		if got := ParseHeaderValue(HeaderValue(text)); got != text {
+		text = strings.ToValidUTF8(parseHeaderValue(text), "")
+		if got := parseHeaderValue(HeaderValue(text)); got != text {
 			t.Errorf("%q came back as %q", text, got)
 		}
 	})

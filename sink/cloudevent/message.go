@@ -68,28 +68,6 @@ func (h *Headers) ParseMessage(m *Message) (e *Event, err error) {
 	return e, nil
 }
 
-// Parse reads an event in the binary mode. attribute must return the value of the named header, or
-// "". Parse cannot discover the extensions of other producers; use [Headers.ParseMessage] to keep
-// them.
-func (h *Headers) Parse(attribute func(name string) string, contentType string, body []byte) (*Event, error) {
-	return h.parseBinary(h.Message(attribute, contentType, body))
-}
-
-// Message builds a message from the headers that this package knows by name. attribute must return
-// the value of the named header, or "".
-func (h *Headers) Message(attribute func(name string) string, contentType string, body []byte) *Message {
-	m := &Message{Headers: []Header{{"content-type", contentType}}, Body: body}
-	for _, name := range []string{
-		h.specVersion, h.id, h.source, h.eventType, h.subject, h.time, h.prefix + "dataschema",
-		h.outboxID, h.aggregateType, h.aggregateKey, h.version, h.correlation, h.causation, h.traceParent, h.traceState,
-	} {
-		if value := attribute(name); value != "" {
-			m.Headers = append(m.Headers, Header{name, value})
-		}
-	}
-	return m
-}
-
 // HasID reports whether a message has the id header, which indicates the binary mode.
 func (h *Headers) HasID(attribute func(name string) string) bool { return attribute(h.id) != "" }
 
@@ -101,7 +79,7 @@ func (h *Headers) parseBinary(m *Message) (*Event, error) {
 			continue
 		}
 		if m.Encoded || AlwaysEncoded(header.Name) {
-			header.Value = ParseHeaderValue(header.Value)
+			header.Value = parseHeaderValue(header.Value)
 		}
 		if !utf8.ValidString(header.Value) {
 			return nil, fmt.Errorf("the header %.100q is not valid UTF-8", header.Name)

@@ -27,10 +27,12 @@ func TestParseReadsWhatIsSent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		header := make(map[string]string)
+		message := &Message{Headers: []Header{{"content-type", "application/json"}}, Body: sent.Data, Encoded: true}
 		names := NewHeaders("ce-")
-		names.Each(source, sent, func(name, value string) { header[name] = HeaderValue(value) })
-		binary, err := names.Parse(func(name string) string { return ParseHeaderValue(header[name]) }, "application/json", sent.Data)
+		names.Each(source, sent, func(name, value string) {
+			message.Headers = append(message.Headers, Header{name, HeaderValue(value)})
+		})
+		binary, err := names.ParseMessage(message)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +62,6 @@ func TestParseRefuses(t *testing.T) {
 func TestParseData(t *testing.T) {
 	t.Parallel()
 	names := NewHeaders("ce-")
-	attribute := func(name string) string { return name }
 	for _, tt := range []struct{ kind, body, data string }{
 		{"application/json; charset=utf-8", `{"a": 1}`, `{"a": 1}`},
 		{"", "[1]", "[1]"},
@@ -69,12 +70,10 @@ func TestParseData(t *testing.T) {
 		{"application/json", "", "null"},
 		{"application/json", "{", ""},
 	} {
-		e, err := names.Parse(func(name string) string {
-			if strings.HasSuffix(name, "time") || strings.HasSuffix(name, "version") {
-				return ""
-			}
-			return attribute(name)
-		}, tt.kind, []byte(tt.body))
+		e, err := names.ParseMessage(&Message{
+			Headers: []Header{{"content-type", tt.kind}, {"ce-id", "1"}, {"ce-source", "/a"}, {"ce-type", "T"}},
+			Body:    []byte(tt.body),
+		})
 		if tt.data == "" && err == nil || tt.data != "" && (err != nil || string(e.Data) != tt.data) {
 			t.Errorf("%s %q: %+v, %v", tt.kind, tt.body, e, err)
 		}

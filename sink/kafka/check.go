@@ -22,7 +22,7 @@ var legalTopic = regexp.MustCompile(fmt.Sprintf(`^[a-zA-Z0-9._-]{1,%d}$`, maxTop
 // Check verifies that each broker responds at its advertised address and accepts the credentials,
 // and that the user may write to at least one matching topic. If the topic name has a placeholder,
 // the topics of some events can still be missing.
-func (s *Sink) Check(ctx context.Context) error {
+func (s *kafkaSink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
 	if !legalTopic.MatchString(s.topic.Pattern("_")) {
 		return s.invalidTopic()
@@ -53,12 +53,12 @@ func (s *Sink) Check(ctx context.Context) error {
 	return nil
 }
 
-// Unchecked lists the conditions that the latest [Sink.Check] did not verify.
-func (s *Sink) Unchecked() []string { return s.unchecked.List() }
+// Unchecked lists the conditions that the latest [kafkaSink.Check] did not verify.
+func (s *kafkaSink) Unchecked() []string { return s.unchecked.List() }
 
 // findTopics returns the existing topics that match the address. It returns an error if there are
 // none, unless the option create is set.
-func (s *Sink) findTopics(ctx context.Context) ([]kmsg.MetadataResponseTopic, error) {
+func (s *kafkaSink) findTopics(ctx context.Context) ([]kmsg.MetadataResponseTopic, error) {
 	response, err := s.metadata(ctx, kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: true})
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", s.name, s.describeConnError(err))
@@ -75,7 +75,7 @@ func (s *Sink) findTopics(ctx context.Context) ([]kmsg.MetadataResponseTopic, er
 }
 
 // explainNoTopic returns the reason why no topic matches, or nil if the brokers are to create one.
-func (s *Sink) explainNoTopic(ctx context.Context, pattern string) error {
+func (s *kafkaSink) explainNoTopic(ctx context.Context, pattern string) error {
 	if !legalTopic.MatchString(strings.ReplaceAll(pattern, "*", "_")) {
 		return s.invalidTopic()
 	}
@@ -94,12 +94,12 @@ func (s *Sink) explainNoTopic(ctx context.Context, pattern string) error {
 	return fmt.Errorf("%s: no topic is called %s: create one with ?create=true in the address, or run: %s", s, pattern, s.createCommand(example))
 }
 
-func (s *Sink) invalidTopic() error {
+func (s *kafkaSink) invalidTopic() error {
 	return fmt.Errorf("%s: invalid topic name: use up to %d characters from a-z, A-Z, 0-9, ., _ and -", s, maxTopicBytes)
 }
 
 // checkBrokers connects to each broker at its advertised address, which is where records go.
-func (s *Sink) checkBrokers(ctx context.Context) error {
+func (s *kafkaSink) checkBrokers(ctx context.Context) error {
 	response, err := s.metadata(ctx, noTopics)
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ func (b *batch) showsDataLoss() bool {
 }
 
 // reportDataLoss tells the log and the program that a broker has lost confirmed records.
-func (s *Sink) reportDataLoss(b *batch) {
+func (s *kafkaSink) reportDataLoss(b *batch) {
 	if !s.logged.Lately(fmt.Sprint("lost ", b.partition), time.Now()) {
 		s.log.Warn().Stringer("sink", s).Str("topic", b.topic).Int32("partition", b.number).Err(b.err).
 			Msg("records_may_be_lost: the broker lacks records that it has confirmed; replay the recent events")

@@ -16,7 +16,7 @@ import (
 // of the previous one is known. Kafka stores a batch whole or not at all, so a record never
 // overtakes an earlier one. Concurrent deliveries have different aggregates.
 type delivery struct {
-	sink     *Sink
+	sink     *kafkaSink
 	producer *producer
 	records  []*outgoing // those without a result
 	backoff  time.Duration

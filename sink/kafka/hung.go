@@ -12,7 +12,7 @@ const slowRequest = time.Second
 
 // whileLeading returns a context that ends when a batch's leader is replaced, or found to be hung.
 // A broker that hangs never reports its replacement, so a slow request polls the other brokers.
-func (s *Sink) whileLeading(ctx context.Context, batches []*batch) (_ context.Context, stop func()) {
+func (s *kafkaSink) whileLeading(ctx context.Context, batches []*batch) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	timer := time.AfterFunc(slowRequest, func() {
@@ -38,7 +38,7 @@ func (s *Sink) whileLeading(ctx context.Context, batches []*batch) (_ context.Co
 
 // markHung makes the batches for a broker fail at once, so that other partitions do not wait for
 // their timeouts. The broker counts as hung for as long as pings fail slowly too.
-func (s *Sink) markHung(broker node) {
+func (s *kafkaSink) markHung(broker node) {
 	_, marked := s.hung.LoadOrStore(broker, true)
 	if marked {
 		return
@@ -55,12 +55,12 @@ func (s *Sink) markHung(broker node) {
 	}()
 }
 
-func (s *Sink) isHung(broker node) bool {
+func (s *kafkaSink) isHung(broker node) bool {
 	_, hung := s.hung.Load(broker)
 	return hung
 }
 
-func (s *Sink) ping(ctx context.Context, brokerID int32) error {
+func (s *kafkaSink) ping(ctx context.Context, brokerID int32) error {
 	_, err := s.client.Broker(int(brokerID)).Request(ctx, new(noTopics))
 	return err
 }

@@ -60,7 +60,7 @@ var ignoredOptions = []string{
 }
 
 // warnOfIgnoredOptions logs each of the [ignoredOptions] that the program has changed.
-func (s *Sink) warnOfIgnoredOptions() {
+func (s *kafkaSink) warnOfIgnoredOptions() {
 	defaults, err := kgo.NewClient(kgo.ProducerLinger(0)) // it never connects
 	if err != nil {
 		return

@@ -70,7 +70,7 @@ func (d *delivery) register(ctx context.Context) error {
 	return nil
 }
 
-func (p *producer) askForID(ctx context.Context, s *Sink) error {
+func (p *producer) askForID(ctx context.Context, s *kafkaSink) error {
 	response, err := askAny(ctx, s.client, func(ctx context.Context, to kmsg.Requestor) (*kmsg.InitProducerIDResponse, error) {
 		return kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, to)
 	})

@@ -78,7 +78,7 @@ const (
 )
 
 // send sends each batch to its partition's leader, and sets its result.
-func (s *Sink) send(ctx context.Context, batches []*batch) {
+func (s *kafkaSink) send(ctx context.Context, batches []*batch) {
 	byLeader := make(map[node][]*batch)
 	for _, b := range batches {
 		switch leader := b.leader(); {
@@ -114,7 +114,7 @@ func splitBySize(batches []*batch, maxBytes int) (requests [][]*batch) {
 }
 
 // sendRequest sends batches that have the same leader.
-func (s *Sink) sendRequest(ctx context.Context, batches []*batch) {
+func (s *kafkaSink) sendRequest(ctx context.Context, batches []*batch) {
 	leader := batches[0].leader()
 	request := kmsg.NewPtrProduceRequest()
 	request.Acks = s.options.acks

@@ -30,7 +30,7 @@ type settings struct {
 
 // addSettings completes new snapshots from the cache, or asks the brokers. Defaults apply if the
 // user may not read a topic's configuration.
-func (s *Sink) addSettings(ctx context.Context, topics map[string]*topicInfo) {
+func (s *kafkaSink) addSettings(ctx context.Context, topics map[string]*topicInfo) {
 	var due []kmsg.DescribeConfigsRequestResource
 	for name, t := range topics {
 		t.settings = s.parseSettings(name, nil)
@@ -72,7 +72,7 @@ func (s *Sink) addSettings(ctx context.Context, topics map[string]*topicInfo) {
 	}
 }
 
-func (s *Sink) parseSettings(topic string, configs []kmsg.DescribeConfigsResponseResourceConfig) settings {
+func (s *kafkaSink) parseSettings(topic string, configs []kmsg.DescribeConfigsResponseResourceConfig) settings {
 	values := make(map[string]string)
 	for _, c := range configs {
 		if c.Value != nil {
@@ -98,7 +98,7 @@ func (s *Sink) parseSettings(topic string, configs []kmsg.DescribeConfigsRespons
 }
 
 // warnOfAge logs a warning if a record is already older than half of its topic's retention.
-func (s *Sink) warnOfAge(r *kgo.Record, t *topicInfo, now time.Time) {
+func (s *kafkaSink) warnOfAge(r *kgo.Record, t *topicInfo, now time.Time) {
 	if t.retention > 0 && now.Sub(r.Timestamp) > t.retention/2 && !s.logged.Lately(r.Topic, now) {
 		s.log.Warn().Stringer("sink", s).Str("topic", r.Topic).Stringer("retention", t.retention).
 			Msg("old_timestamp: Kafka can delete old events before they are read; use ?timestamp=sent")

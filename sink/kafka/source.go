@@ -40,7 +40,7 @@ func isUnreadable(err error) bool {
 // membership during an outage. If it rejoined as a new member, the brokers would wait for the old
 // one to time out.
 type reader struct {
-	brokers *Sink
+	brokers *kafkaSink
 	client  *kgo.Client
 	commits commits
 	topics  []string // that the client consumed at the last poll

@@ -91,7 +91,7 @@ func (c *topicCache) expireSettings(name string) {
 }
 
 // describeTopics returns a snapshot of each topic, from the cache if that has them all.
-func (s *Sink) describeTopics(ctx context.Context, names []string) map[string]*topicInfo {
+func (s *kafkaSink) describeTopics(ctx context.Context, names []string) map[string]*topicInfo {
 	topics := make(map[string]*topicInfo, len(names))
 	for _, name := range names {
 		topics[name] = s.topics.get(name)
@@ -103,7 +103,7 @@ func (s *Sink) describeTopics(ctx context.Context, names []string) map[string]*t
 }
 
 // keepTopicsFresh notices added partitions and changed settings, until the sink is closed.
-func (s *Sink) keepTopicsFresh() {
+func (s *kafkaSink) keepTopicsFresh() {
 	ctx := s.client.Context()
 	for ctx.Err() == nil {
 		if names := s.topics.names(); len(names) > 0 {
@@ -114,7 +114,7 @@ func (s *Sink) keepTopicsFresh() {
 }
 
 // refreshTopics asks the brokers for a snapshot of each topic.
-func (s *Sink) refreshTopics(ctx context.Context, names []string, create bool) map[string]*topicInfo {
+func (s *kafkaSink) refreshTopics(ctx context.Context, names []string, create bool) map[string]*topicInfo {
 	request := kmsg.MetadataRequest{AllowAutoTopicCreation: create}
 	for _, name := range names {
 		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
@@ -163,7 +163,7 @@ func newTopicInfo(topic kmsg.MetadataResponseTopic, nodes map[int32]node) *topic
 // noTopics asks only for the brokers.
 var noTopics = kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
 
-func (s *Sink) metadata(ctx context.Context, request kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+func (s *kafkaSink) metadata(ctx context.Context, request kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	return askAny(ctx, s.client, func(ctx context.Context, to kmsg.Requestor) (*kmsg.MetadataResponse, error) {
 		own := request // the client sets its version
 		return own.RequestWith(ctx, to)

@@ -76,16 +76,6 @@ func (b *Batch) AddMessage(m *cloudevent.Message) error {
 	return err
 }
 
-// Add is [Batch.AddMessage] for a reader that cannot list the headers of a message. The extensions
-// of other producers are lost.
-func (b *Batch) Add(attribute func(name string) string, contentType string, body []byte, place func() string) error {
-	m := b.headers.Message(attribute, contentType, body)
-	if place != nil {
-		m.Place = place()
-	}
-	return b.AddMessage(m)
-}
-
 // Len returns the number of messages added, including invalid ones.
 func (b *Batch) Len() int { return b.count }
 

@@ -25,7 +25,7 @@ const (
 // tryPublishBatch publishes messages as a JetStream batch, if batches are currently possible. It
 // returns the number of leading messages that are known to be stored. The server stops at the first
 // message that it rejects.
-func (s *Sink) tryPublishBatch(messages []*client.Msg) (n int) {
+func (s *natsSink) tryPublishBatch(messages []*client.Msg) (n int) {
 	s.noBatchUntil.CompareAndSwap(0, time.Now().Add(noBatchAfterStart).UnixNano())
 	if time.Now().UnixNano() < s.noBatchUntil.Load() || !s.supportsBatches() || slices.ContainsFunc(messages, s.tooLarge) {
 		return 0
@@ -37,7 +37,7 @@ func (s *Sink) tryPublishBatch(messages []*client.Msg) (n int) {
 	return n
 }
 
-func (s *Sink) publishBatch(messages []*client.Msg) (n int, err error) {
+func (s *natsSink) publishBatch(messages []*client.Msg) (n int, err error) {
 	batch, err := jetstreamext.NewFastPublisher(s.js, jetstreamext.FastPublishFlowControl{
 		Flow:               100,
 		MaxOutstandingAcks: 3,
@@ -69,7 +69,7 @@ func (s *Sink) publishBatch(messages []*client.Msg) (n int, err error) {
 
 // supportsBatches reports whether one stream covers all of the sink's subjects and allows batch
 // publishing. The result is cached for the session.
-func (s *Sink) supportsBatches() bool {
+func (s *natsSink) supportsBatches() bool {
 	session := s.session.Load()
 	session.checkBatches.Do(func() {
 		ctx, cancel := context.WithTimeout(session.ctx, listTimeout)

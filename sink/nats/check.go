@@ -14,7 +14,7 @@ import (
 
 // Check verifies that the server responds, accepts the credentials, and has a stream for the
 // subject. With the option create it creates a missing stream, except in a dry run.
-func (s *Sink) Check(ctx context.Context) error {
+func (s *natsSink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
 	if slices.Contains(strings.Split(s.filter, "."), "") {
 		return fmt.Errorf("%s: the subject has an empty part: remove a dot from the path", s)
@@ -31,13 +31,13 @@ func (s *Sink) Check(ctx context.Context) error {
 	return nil
 }
 
-// Unchecked lists the conditions that the latest [Sink.Check] did not verify. NATS offers no way to
-// test the permission to publish without publishing.
-func (s *Sink) Unchecked() []string { return s.unchecked.List() }
+// Unchecked lists the conditions that the latest [natsSink.Check] did not verify. NATS offers no
+// way to test the permission to publish without publishing.
+func (s *natsSink) Unchecked() []string { return s.unchecked.List() }
 
 // findStream returns the name of a stream that captures some of the sink's subjects. With the
 // option create it creates a missing stream. The name is empty if the user may not list streams.
-func (s *Sink) findStream(ctx context.Context) (name string, _ error) {
+func (s *natsSink) findStream(ctx context.Context) (name string, _ error) {
 	if err := s.awaitConnection(ctx); err != nil {
 		return "", fmt.Errorf("connect to %s: %w", s.name, err)
 	}
@@ -60,7 +60,7 @@ func (s *Sink) findStream(ctx context.Context) (name string, _ error) {
 
 // awaitConnection waits until the client is connected, or until one attempt for each server has
 // failed. The first failure does not count, because that attempt may have begun earlier.
-func (s *Sink) awaitConnection(ctx context.Context) error {
+func (s *natsSink) awaitConnection(ctx context.Context) error {
 	before := s.connectFailures.Load() // ignore earlier failures: the server may have recovered
 	for !s.conn.IsConnected() {
 		select {
@@ -77,7 +77,7 @@ func (s *Sink) awaitConnection(ctx context.Context) error {
 
 // checkStream returns an error if the stream can never acknowledge an event. Otherwise it returns
 // the conditions that it could not verify.
-func (s *Sink) checkStream(ctx context.Context, name string) (unchecked []string, _ error) {
+func (s *natsSink) checkStream(ctx context.Context, name string) (unchecked []string, _ error) {
 	if name == "" {
 		return []string{"whether a stream takes the subject " + s.filter}, nil
 	}

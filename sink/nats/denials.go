@@ -117,7 +117,7 @@ func replyDenial(err error) error {
 // checkReplyPermission returns an error if the server has denied the subscription to replies. The
 // client never retries a denied subscription, so this also forces a reconnect, in case the
 // permission has been granted since.
-func (s *Sink) checkReplyPermission() error {
+func (s *natsSink) checkReplyPermission() error {
 	session := s.session.Load()
 	reason := session.repliesDenied.Load()
 	if reason == nil {

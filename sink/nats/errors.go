@@ -17,7 +17,7 @@ import (
 
 // classify wraps err to tell the worker whether it concerns the event, its subject or the whole
 // server. It returns nil if err is nil.
-func (s *Sink) classify(m *client.Msg, err error) error {
+func (s *natsSink) classify(m *client.Msg, err error) error {
 	switch {
 	case err == nil:
 		return nil

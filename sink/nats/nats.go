@@ -58,10 +58,10 @@ const (
 	maxSubjectBytes = 3900
 )
 
-// Sink publishes each event and waits for the stream's acknowledgement. The stream drops duplicates
-// by their Nats-Msg-Id. That header is the event's public id, except in a replay, in a named group,
-// and if another sink of the process publishes to the same stream.
-type Sink struct {
+// natsSink publishes each event and waits for the stream's acknowledgement. The stream drops
+// duplicates by their Nats-Msg-Id. That header is the event's public id, except in a replay, in a
+// named group, and if another sink of the process publishes to the same stream.
+type natsSink struct {
 	_ batches.Optional
 
 	conn    *client.Conn
@@ -85,7 +85,7 @@ type Sink struct {
 	lookups   lookupCache
 	unchecked broker.Unchecked
 
-	// sharing and logDuplicate are nil if the Sink only provides the connection of a source.
+	// sharing and logDuplicate are nil if the natsSink only provides the connection of a source.
 	sharing      *sharing
 	logDuplicate func(e *event.Event, stream string)
 
@@ -113,7 +113,7 @@ type session struct {
 }
 
 // renewSession starts a new session and cancels the previous one.
-func (s *Sink) renewSession() {
+func (s *natsSink) renewSession() {
 	ctx, end := context.WithCancel(context.Background())
 	last := s.session.Swap(&session{ctx: ctx, end: end})
 	if last != nil {
@@ -124,7 +124,7 @@ func (s *Sink) renewSession() {
 // recordConnectFailure records why an attempt to connect failed. The client does not keep the
 // error. It tries all servers in turn, including advertised ones, so the latest error alone could
 // hide the cause.
-func (s *Sink) recordConnectFailure(conn *client.Conn, err error) {
+func (s *natsSink) recordConnectFailure(conn *client.Conn, err error) {
 	if err == nil || errors.Is(err, client.ErrNoServers) { // the next attempt has a clearer error
 		return
 	}
@@ -140,14 +140,14 @@ func (s *Sink) recordConnectFailure(conn *client.Conn, err error) {
 }
 
 // connectionError returns the latest known reason why the server is unreachable.
-func (s *Sink) connectionError() error {
+func (s *natsSink) connectionError() error {
 	if reason, ok := s.disconnectReason.Load().(string); ok {
 		return errors.New(reason)
 	}
 	return errors.New("no answer")
 }
 
-func open(a *sink.Address, source string, userOpts []client.Option) (*Sink, error) {
+func open(a *sink.Address, source string, userOpts []client.Option) (*natsSink, error) {
 	form := message.NewForm("ce-", source, a.Choice("format", message.Formats...))
 	s, err := connect(a, "publish to", userOpts)
 	if err == nil && strings.ContainsAny(s.subject.Pattern(""), "*> ") {
@@ -171,11 +171,11 @@ func open(a *sink.Address, source string, userOpts []client.Option) (*Sink, erro
 	return s, nil
 }
 
-// connect returns a Sink with only the settings that sinks and sources share. action, such as
+// connect returns a natsSink with only the settings that sinks and sources share. action, such as
 // "publish to", begins its error messages.
-func connect(a *sink.Address, action string, userOpts []client.Option) (*Sink, error) {
+func connect(a *sink.Address, action string, userOpts []client.Option) (*natsSink, error) {
 	subject, subjectErr := message.ParseTemplate(cmp.Or(a.Path, defaultSubject))
-	s := &Sink{
+	s := &natsSink{
 		subject:     subject,
 		filter:      broker.Filter(subject),
 		create:      a.Yes("create"),
@@ -265,17 +265,17 @@ func loginOptions(a *sink.Address) (opts []client.Option) {
 }
 
 // Handle publishes one event.
-func (s *Sink) Handle(ctx context.Context, e *event.Event) error {
+func (s *natsSink) Handle(ctx context.Context, e *event.Event) error {
 	return s.watch.One(ctx, e, s.publish)
 }
 
 // HandleBatch publishes a batch of events, as a JetStream batch where possible. Otherwise each
 // event waits for the acknowledgement of the previous event of its aggregate.
-func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
+func (s *natsSink) HandleBatch(ctx context.Context, events []*event.Event) error {
 	return s.watch.Batch(ctx, events, s.publish)
 }
 
-func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
+func (s *natsSink) publish(ctx context.Context, events []*event.Event) []error {
 	messages := make([]*client.Msg, len(events))
 	shared := groups.From(ctx) != "" || s.sharing.isShared(time.Now().Add(-sharingCacheTTL))
 	for i, e := range events {
@@ -297,7 +297,7 @@ func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
 	return errs
 }
 
-func (s *Sink) message(ctx context.Context, e *event.Event, shared bool) *client.Msg {
+func (s *natsSink) message(ctx context.Context, e *event.Event, shared bool) *client.Msg {
 	subject := s.subject.For(e)
 	headers, body := s.form.Render(ctx, e)
 	if binary := s.form.ContentType() != cloudevent.ContentType; binary && headers[0].Name == "content-type" {
@@ -315,7 +315,7 @@ func (s *Sink) message(ctx context.Context, e *event.Event, shared bool) *client
 	return m
 }
 
-func (s *Sink) tooLarge(m *client.Msg) bool {
+func (s *natsSink) tooLarge(m *client.Msg) bool {
 	if len(m.Subject) > maxSubjectBytes {
 		return true
 	}
@@ -324,7 +324,7 @@ func (s *Sink) tooLarge(m *client.Msg) bool {
 }
 
 // send publishes a message, and returns a function that waits for the acknowledgement.
-func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (wait func() error) {
+func (s *natsSink) send(ctx context.Context, e *event.Event, m *client.Msg) (wait func() error) {
 	if n := len(m.Subject); n > maxSubjectBytes {
 		return func() error {
 			return dispatch.Undeliverable(fmt.Errorf("%s: the subject would have %d bytes, and at most %d are possible", s.errPrefix, n, maxSubjectBytes))
@@ -371,7 +371,7 @@ func (s *Sink) send(ctx context.Context, e *event.Event, m *client.Msg) (wait fu
 // awaitAck waits until the message is acknowledged, the server denies its subject, or ctx ends. It
 // must watch ctx, because the client fails its futures only when the connection is lost, and not
 // when it is closed.
-func (s *Sink) awaitAck(ctx context.Context, ack jetstream.PubAckFuture, sent time.Time) (*jetstream.PubAck, error) {
+func (s *natsSink) awaitAck(ctx context.Context, ack jetstream.PubAckFuture, sent time.Time) (*jetstream.PubAck, error) {
 	for {
 		next, err := s.denials.since(sent, ack.Msg().Subject)
 		if err != nil {
@@ -390,7 +390,7 @@ func (s *Sink) awaitAck(ctx context.Context, ack jetstream.PubAckFuture, sent ti
 }
 
 // Close closes the connection. Deliveries that still wait for the server fail, as do later ones.
-func (s *Sink) Close() {
+func (s *natsSink) Close() {
 	s.watch.Close()
 	openSinks.Delete(s.sharing)
 	broker.Close(s.conn.Close)
@@ -398,7 +398,7 @@ func (s *Sink) Close() {
 }
 
 // String returns the address without credentials and options.
-func (s *Sink) String() string { return strings.TrimSuffix(s.name, "/") }
+func (s *natsSink) String() string { return strings.TrimSuffix(s.name, "/") }
 
 // Subscriber returns "nats".
-func (s *Sink) Subscriber() string { return "nats" }
+func (s *natsSink) Subscriber() string { return "nats" }

@@ -37,7 +37,7 @@ const (
 // message that the consumer has delivered to another replica, or that was lost on the way. It does
 // so after connecting, and whenever the consumer's delivery count skips a number.
 type reader struct {
-	server *Sink
+	server *natsSink
 	group  string
 	log    zerolog.Logger
 	logged repeats.Log

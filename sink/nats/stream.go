@@ -52,7 +52,7 @@ type lookupCache struct {
 // diagnoseTimeout returns the error for a message whose acknowledgement timed out. The stream may
 // be missing: the server reports that at once only if the subject has no core NATS subscriber
 // either.
-func (s *Sink) diagnoseTimeout(ctx context.Context, m *client.Msg, timeout error) error {
+func (s *natsSink) diagnoseTimeout(ctx context.Context, m *client.Msg, timeout error) error {
 	if err := s.checkReplyPermission(); err != nil {
 		return dispatch.Unavailable(fmt.Errorf("%s: %w", s.errPrefix, err))
 	}
@@ -68,7 +68,7 @@ func (s *Sink) diagnoseTimeout(ctx context.Context, m *client.Msg, timeout error
 
 // precheckStream returns an error if the subject of m recently had no stream, and still has none.
 // Publishing m would delay its whole batch until the timeout.
-func (s *Sink) precheckStream(ctx context.Context, m *client.Msg, now time.Time) error {
+func (s *natsSink) precheckStream(ctx context.Context, m *client.Msg, now time.Time) error {
 	if now.UnixNano() >= s.lookups.precheckUntil.Load() {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (s *Sink) precheckStream(ctx context.Context, m *client.Msg, now time.Time)
 }
 
 // diagnoseNoResponse returns the reason why no stream responded to m. It caches lookUpStream.
-func (s *Sink) diagnoseNoResponse(ctx context.Context, m *client.Msg) error {
+func (s *natsSink) diagnoseNoResponse(ctx context.Context, m *client.Msg) error {
 	l := &s.lookups
 	subject := withoutID(m.Subject)
 	l.mu.Lock()
@@ -106,7 +106,7 @@ func (s *Sink) diagnoseNoResponse(ctx context.Context, m *client.Msg) error {
 
 // lookUpStream distinguishes a missing stream from one without a leader. With the option create it
 // creates a missing stream. It always returns an error, because m must be published again.
-func (s *Sink) lookUpStream(ctx context.Context, m *client.Msg) error {
+func (s *natsSink) lookUpStream(ctx context.Context, m *client.Msg) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	name, err := s.streamName(ctx, m.Subject)
@@ -132,7 +132,7 @@ func (s *Sink) lookUpStream(ctx context.Context, m *client.Msg) error {
 }
 
 // streamName returns the name of a stream that captures subject.
-func (s *Sink) streamName(ctx context.Context, subject string) (name string, err error) {
+func (s *natsSink) streamName(ctx context.Context, subject string) (name string, err error) {
 	err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.NAMES", func(ctx context.Context) (err error) {
 		name, err = s.js.StreamNameBySubject(ctx, subject)
 		return err
@@ -155,7 +155,7 @@ func streamNames(ctx context.Context, js jetstream.JetStream, filters ...string)
 }
 
 // streamConfig returns the configuration of a stream.
-func (s *Sink) streamConfig(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
+func (s *natsSink) streamConfig(ctx context.Context, name string) (config jetstream.StreamConfig, err error) {
 	err = s.denials.guard(ctx, jetstream.DefaultAPIPrefix+"STREAM.INFO."+name, func(ctx context.Context) error {
 		stream, err := s.js.Stream(ctx, name)
 		if err == nil {
@@ -167,7 +167,7 @@ func (s *Sink) streamConfig(ctx context.Context, name string) (config jetstream.
 }
 
 // createStream creates defaultStream. In a dry run it only checks that the name is free.
-func (s *Sink) createStream(ctx context.Context) (err error) {
+func (s *natsSink) createStream(ctx context.Context) (err error) {
 	if s.dryRun {
 		if _, err := s.streamConfig(ctx, defaultStream); err != nil {
 			return nil
@@ -187,7 +187,7 @@ func (s *Sink) createStream(ctx context.Context) (err error) {
 
 // requestStream sends the request to create defaultStream. If the server rejects an optional
 // setting, it retries without that setting.
-func (s *Sink) requestStream(ctx context.Context) error {
+func (s *natsSink) requestStream(ctx context.Context) error {
 	config := jetstream.StreamConfig{
 		Name:     defaultStream,
 		Subjects: []string{s.filter},

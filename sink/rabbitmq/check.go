@@ -13,7 +13,7 @@ import (
 
 // Check verifies that the broker responds, accepts the credentials, and has the exchange or the
 // queue that the address names.
-func (s *Sink) Check(ctx context.Context) error {
+func (s *rabbitSink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
 	if err := s.checkOptions(); err != nil {
 		return fmt.Errorf("%s: %w", s, err)
@@ -37,12 +37,12 @@ func (s *Sink) Check(ctx context.Context) error {
 	return nil
 }
 
-// Unchecked lists the conditions that the latest [Sink.Check] did not verify. AMQP reveals
+// Unchecked lists the conditions that the latest [rabbitSink.Check] did not verify. AMQP reveals
 // permissions and bindings only to a client that publishes.
-func (s *Sink) Unchecked() []string { return s.unchecked.List() }
+func (s *rabbitSink) Unchecked() []string { return s.unchecked.List() }
 
 // checkOptions returns an error if the options would make every delivery fail.
-func (s *Sink) checkOptions() error {
+func (s *rabbitSink) checkOptions() error {
 	shortestKey := s.key.Pattern("_")
 	switch {
 	case s.maxBytes == 0:

@@ -16,7 +16,7 @@ import (
 
 // connection is an AMQP connection with the channels on which the sink publishes.
 type connection struct {
-	sink    *Sink
+	sink    *rabbitSink
 	conn    *amqp.Connection
 	channel *channel // shared by all deliveries
 	// alarm is the reason why the broker blocks publishers, such as low memory, or nil.
@@ -28,7 +28,7 @@ type connection struct {
 	trialChannel *channel
 }
 
-func (s *Sink) dial(server string) (*connection, error) {
+func (s *rabbitSink) dial(server string) (*connection, error) {
 	// The client takes no context. Closing the socket is the only way to interrupt it while it logs
 	// in and declares.
 	config := s.config()

@@ -58,9 +58,9 @@ const (
 	redialInterval = time.Second
 )
 
-// Sink publishes each event as a persistent message, and waits for the broker's confirmation. A
-// message that is not routed to any queue is an error.
-type Sink struct {
+// rabbitSink publishes each event as a persistent message, and waits for the broker's confirmation.
+// A message that is not routed to any queue is an error.
+type rabbitSink struct {
 	_ batches.Optional
 
 	servers  []string
@@ -91,9 +91,9 @@ type Sink struct {
 	dialFailedAt time.Time
 }
 
-func open(a *sink.Address, source string, configure func(*amqp.Config)) (*Sink, error) {
+func open(a *sink.Address, source string, configure func(*amqp.Config)) (*rabbitSink, error) {
 	key, err := message.ParseTemplate(a.Text("key"))
-	s := &Sink{
+	s := &rabbitSink{
 		exchange: a.Text("exchange"),
 		key:      key,
 		dryRun:   a.DryRun,
@@ -165,19 +165,19 @@ func newConfigFunc(a *sink.Address, external bool, configure func(*amqp.Config))
 }
 
 // Handle publishes one event.
-func (s *Sink) Handle(ctx context.Context, e *event.Event) error {
+func (s *rabbitSink) Handle(ctx context.Context, e *event.Event) error {
 	return s.watch.One(ctx, e, s.publish)
 }
 
 // HandleBatch publishes a batch of events. Each event waits for the confirmation of the previous
 // event of its aggregate, unless the option pipeline is set.
-func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
+func (s *rabbitSink) HandleBatch(ctx context.Context, events []*event.Event) error {
 	return s.watch.Batch(ctx, events, s.publish)
 }
 
 // publish sends events, and returns an error or nil for each. It never reconnects within a batch,
 // because later events could then overtake those that were lost with the old connection.
-func (s *Sink) publish(ctx context.Context, events []*event.Event) []error {
+func (s *rabbitSink) publish(ctx context.Context, events []*event.Event) []error {
 	c, err := s.connect()
 	if err != nil {
 		return slices.Repeat([]error{s.unavailable(err)}, len(events))
@@ -220,7 +220,7 @@ func resolved(err error) func() error { return func() error { return err } }
 
 // checkSize returns an error if m exceeds the option max-bytes, or a protocol limit at which the
 // broker would close the connection. frame is the negotiated frame_max, or 0 for no limit.
-func (s *Sink) checkSize(m *outgoing, frame int) error {
+func (s *rabbitSink) checkSize(m *outgoing, frame int) error {
 	// All properties and headers must fit into one frame. Framing takes 8 bytes and the content
 	// header 14. The timestamp, the delivery mode and the length prefixes of the other properties
 	// take 17. Each header takes 6 in addition to its name and value.
@@ -242,11 +242,11 @@ func (s *Sink) checkSize(m *outgoing, frame int) error {
 	return nil
 }
 
-func (s *Sink) unavailable(err error) error {
+func (s *rabbitSink) unavailable(err error) error {
 	return dispatch.Unavailable(fmt.Errorf("publish to %s: %w", s.name, describeError(err)))
 }
 
-func (s *Sink) message(ctx context.Context, e *event.Event) amqp.Publishing {
+func (s *rabbitSink) message(ctx context.Context, e *event.Event) amqp.Publishing {
 	headers, body := s.form.Render(ctx, e)
 	m := amqp.Publishing{
 		DeliveryMode: amqp.Persistent,
@@ -274,7 +274,7 @@ func (s *Sink) message(ctx context.Context, e *event.Event) amqp.Publishing {
 
 // connect returns the current connection. If that is closed or missing, it dials the servers in
 // order.
-func (s *Sink) connect() (*connection, error) {
+func (s *rabbitSink) connect() (*connection, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lifetime.Err() != nil {
@@ -325,13 +325,13 @@ func describeError(err error) error {
 }
 
 // Close closes the connection. Deliveries that still wait for the broker fail, as do later ones.
-func (s *Sink) Close() {
+func (s *rabbitSink) Close() {
 	s.watch.Close()
 	s.cancel() // interrupts a dial, which holds the lock that disconnect needs
 	broker.Close(s.disconnect)
 }
 
-func (s *Sink) disconnect() {
+func (s *rabbitSink) disconnect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.current != nil {
@@ -341,7 +341,7 @@ func (s *Sink) disconnect() {
 }
 
 // String returns the address without credentials and options.
-func (s *Sink) String() string { return strings.TrimSuffix(s.name, "/") }
+func (s *rabbitSink) String() string { return strings.TrimSuffix(s.name, "/") }
 
 // Subscriber returns "rabbitmq".
-func (s *Sink) Subscriber() string { return "rabbitmq" }
+func (s *rabbitSink) Subscriber() string { return "rabbitmq" }

@@ -19,11 +19,11 @@ import (
 // reader's connection, either would prevent acknowledgements.
 type refusedQueue struct {
 	name      string
-	publisher *Sink
+	publisher *rabbitSink
 }
 
-func newRefusedQueue(name string, reading *Sink) *refusedQueue {
-	publisher := &Sink{
+func newRefusedQueue(name string, reading *rabbitSink) *refusedQueue {
+	publisher := &rabbitSink{
 		servers: reading.servers,
 		config:  reading.config,
 		prepare: func(*connection) error { return nil },

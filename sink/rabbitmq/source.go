@@ -24,7 +24,7 @@ const bindInterval = 5 * time.Second
 // order. A quorum queue counts that as a delivery, and drops a message after too many. So the
 // reader keeps its connection open when anything else fails.
 type reader struct {
-	broker  *Sink
+	broker  *rabbitSink
 	queue   string
 	refused *refusedQueue
 	log     zerolog.Logger

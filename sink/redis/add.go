@@ -34,7 +34,7 @@ type entry struct {
 }
 
 // add adds events to their streams, and returns an error or nil for each.
-func (s *Sink) add(ctx context.Context, events []*event.Event) []error {
+func (s *redisSink) add(ctx context.Context, events []*event.Event) []error {
 	ctx, cancel := context.WithTimeout(ctx, 2*responseTimeout)
 	defer cancel()
 	c, err := s.connector.acquire(ctx)
@@ -74,7 +74,7 @@ func (s *Sink) add(ctx context.Context, events []*event.Event) []error {
 	return errs
 }
 
-func (s *Sink) fields(ctx context.Context, e *event.Event) []string {
+func (s *redisSink) fields(ctx context.Context, e *event.Event) []string {
 	headers, body := s.form.Render(ctx, e)
 	fields := make([]string, 0, 2*len(headers)+2)
 	for _, h := range headers {
@@ -84,7 +84,7 @@ func (s *Sink) fields(ctx context.Context, e *event.Event) []string {
 }
 
 // checkSize returns an error if a field is so large that the server would close the connection.
-func (s *Sink) checkSize(ctx context.Context, c *connection, fields []string) error {
+func (s *redisSink) checkSize(ctx context.Context, c *connection, fields []string) error {
 	const setting = "proto-max-bulk-len"
 	for _, field := range fields {
 		if len(field) <= minBulkLimit {
@@ -114,7 +114,7 @@ func sendable(entries []*entry) []*entry {
 
 // addByStream runs a separate MULTI for each stream, because in a cluster all keys of a transaction
 // must share a hash slot.
-func (s *Sink) addByStream(ctx context.Context, c *connection, entries []*entry) {
+func (s *redisSink) addByStream(ctx context.Context, c *connection, entries []*entry) {
 	streams := make(map[string][]*entry)
 	for _, e := range entries {
 		streams[e.stream] = append(streams[e.stream], e)
@@ -133,7 +133,7 @@ func (s *Sink) addByStream(ctx context.Context, c *connection, entries []*entry)
 
 // addAtomically adds entries in one MULTI, and records their errors. One forbidden key aborts the
 // whole transaction, in which case the other entries are sent again.
-func (s *Sink) addAtomically(ctx context.Context, c *connection, entries []*entry) {
+func (s *redisSink) addAtomically(ctx context.Context, c *connection, entries []*entry) {
 	if len(entries) == 0 {
 		return
 	}
@@ -153,7 +153,7 @@ func (s *Sink) addAtomically(ctx context.Context, c *connection, entries []*entr
 }
 
 // execAndReplicate runs a MULTI and waits for the configured number of Redis replicas.
-func (s *Sink) execAndReplicate(ctx context.Context, c *connection, entries []*entry) []error {
+func (s *redisSink) execAndReplicate(ctx context.Context, c *connection, entries []*entry) []error {
 	if s.replicas == 0 {
 		return s.execMulti(ctx, c.TxPipeline(), entries)
 	}
@@ -194,7 +194,7 @@ func (c *connection) pinned(ctx context.Context, stream string, work func(*clien
 	}, stream)
 }
 
-func (s *Sink) awaitReplicas(ctx context.Context, tx *client.Tx) error {
+func (s *redisSink) awaitReplicas(ctx context.Context, tx *client.Tx) error {
 	err := s.requireReplicas(ctx, tx, replicationTimeout)
 	s.caughtUp.Store(err == nil)
 	return err
@@ -202,7 +202,7 @@ func (s *Sink) awaitReplicas(ctx context.Context, tx *client.Tx) error {
 
 // requireReplicas returns an error unless enough replicas acknowledge the writes of tx within
 // timeout.
-func (s *Sink) requireReplicas(ctx context.Context, tx *client.Tx, timeout time.Duration) error {
+func (s *redisSink) requireReplicas(ctx context.Context, tx *client.Tx, timeout time.Duration) error {
 	n, err := tx.Wait(ctx, s.replicas, timeout).Result()
 	if err != nil {
 		return dispatch.Unavailable(err) // an event cannot be the cause
@@ -214,7 +214,7 @@ func (s *Sink) requireReplicas(ctx context.Context, tx *client.Tx, timeout time.
 }
 
 // execMulti runs an XADD for each entry in the transaction p, and returns the unclassified errors.
-func (s *Sink) execMulti(ctx context.Context, p client.Pipeliner, entries []*entry) []error {
+func (s *redisSink) execMulti(ctx context.Context, p client.Pipeliner, entries []*entry) []error {
 	answers := make([]*client.StringCmd, len(entries))
 	for i, e := range entries {
 		answers[i] = p.XAdd(ctx, &client.XAddArgs{Stream: e.stream, MaxLen: s.maxLen, Approx: s.maxLen > 0, Values: e.fields})
@@ -257,7 +257,7 @@ func notAStream(name string, reason error) error {
 
 // classify wraps err to tell the worker whether it concerns the event, its stream or the whole
 // server.
-func (s *Sink) classify(stream string, err error) error {
+func (s *redisSink) classify(stream string, err error) error {
 	hasPrefix := func(prefix string) bool { return client.HasErrorPrefix(err, prefix) }
 	wrapped := fmt.Errorf("add to %s: %w", s.name, sink.Broken(err))
 	switch {

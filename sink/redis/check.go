@@ -17,7 +17,7 @@ const replicaCheckTimeout = time.Second
 
 // Check verifies that Redis responds, accepts the credentials, is a primary with enough replicas,
 // and lets the user add entries.
-func (s *Sink) Check(ctx context.Context) error {
+func (s *redisSink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
 	if s.stream.Pattern("_") == "" {
 		return fmt.Errorf("%s: option stream is empty, so all events go to a key without a name: name a stream, or leave the option out", s)
@@ -38,10 +38,10 @@ func (s *Sink) Check(ctx context.Context) error {
 	return nil
 }
 
-// Unchecked lists the conditions that the latest [Sink.Check] did not verify.
-func (s *Sink) Unchecked() []string { return s.unchecked.List() }
+// Unchecked lists the conditions that the latest [redisSink.Check] did not verify.
+func (s *redisSink) Unchecked() []string { return s.unchecked.List() }
 
-func (s *Sink) check(ctx context.Context, c *connection) (unchecked []string, _ error) {
+func (s *redisSink) check(ctx context.Context, c *connection) (unchecked []string, _ error) {
 	if c.isReplica {
 		return nil, errors.New("the server is a replica: name the primary")
 	}
@@ -61,7 +61,7 @@ func (s *Sink) check(ctx context.Context, c *connection) (unchecked []string, _ 
 // checkStream tests whether the server would accept an entry. It sends an XADD with the invalid id
 // 0-0, which adds nothing. The server checks permissions, its role and its memory before the id. It
 // checks the key's type after the id, so that needs a separate command.
-func (s *Sink) checkStream(ctx context.Context, c *connection) (unchecked []string, _ error) {
+func (s *redisSink) checkStream(ctx context.Context, c *connection) (unchecked []string, _ error) {
 	name := s.stream.Pattern("_")
 	fixed := broker.IsFixed(s.stream)
 	err := c.XAdd(ctx, &client.XAddArgs{Stream: name, ID: "0-0", Values: []string{"data", ""}}).Err()
@@ -101,7 +101,7 @@ func checkNode(ctx context.Context, node *client.Client) error {
 }
 
 // checkReplicas returns an error if a primary that can get events has too few replicas.
-func (s *Sink) checkReplicas(ctx context.Context, c *connection) error {
+func (s *redisSink) checkReplicas(ctx context.Context, c *connection) error {
 	if s.replicas == 0 {
 		return nil
 	}

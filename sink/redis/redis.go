@@ -46,9 +46,10 @@ const (
 	poolSize = 8
 )
 
-// Sink adds each event to a stream, with the message's headers as fields and its body as the field
-// "data". The events of a batch that go to the same stream are added atomically, in one MULTI.
-type Sink struct {
+// redisSink adds each event to a stream, with the message's headers as fields and its body as the
+// field "data". The events of a batch that go to the same stream are added atomically, in one
+// MULTI.
+type redisSink struct {
 	_ batches.Optional
 
 	connector *connector
@@ -63,10 +64,10 @@ type Sink struct {
 	caughtUp  atomic.Bool // whether the last WAIT found enough replicas
 }
 
-func open(a *sink.Address, source string, configure func(*client.UniversalOptions)) (*Sink, error) {
+func open(a *sink.Address, source string, configure func(*client.UniversalOptions)) (*redisSink, error) {
 	stream, streamErr := message.ParseTemplate(a.Text("stream"))
 	connector, err := newConnector(a, configure)
-	s := &Sink{
+	s := &redisSink{
 		connector: connector,
 		stream:    stream,
 		maxLen:    int64(a.Number("maxlen")),
@@ -86,10 +87,12 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 }
 
 // Handle adds one event.
-func (s *Sink) Handle(ctx context.Context, e *event.Event) error { return s.watch.One(ctx, e, s.add) }
+func (s *redisSink) Handle(ctx context.Context, e *event.Event) error {
+	return s.watch.One(ctx, e, s.add)
+}
 
 // HandleBatch adds a batch of events.
-func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
+func (s *redisSink) HandleBatch(ctx context.Context, events []*event.Event) error {
 	return s.watch.Batch(ctx, events, s.add)
 }
 
@@ -98,13 +101,13 @@ func (s *Sink) HandleBatch(ctx context.Context, events []*event.Event) error {
 func Quiet() { logging.Disable() }
 
 // Close closes the connections. Deliveries that still wait for Redis fail, as do later ones.
-func (s *Sink) Close() {
+func (s *redisSink) Close() {
 	s.watch.Close()
 	broker.Close(s.connector.close)
 }
 
 // String returns the address without credentials and options.
-func (s *Sink) String() string { return s.name }
+func (s *redisSink) String() string { return s.name }
 
 // Subscriber returns "redis".
-func (s *Sink) Subscriber() string { return "redis" }
+func (s *redisSink) Subscriber() string { return "redis" }

@@ -38,7 +38,7 @@ const (
 // pending from another replica or from before a restart. To keep the order, the reader then reads
 // the pending entries from the start.
 type reader struct {
-	redis *Sink
+	redis *redisSink
 	group string
 	log   zerolog.Logger
 	conn  *connection // nil before the first Connect
