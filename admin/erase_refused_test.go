@@ -8,9 +8,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/auditfill"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -55,7 +55,7 @@ func TestEraseFindsRefusedMessages(t *testing.T) {
 		addOwedRow(t, db, owed, "mail", "2, 'no "+customer+"@shop.test', 'infinity'")
 		exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
 			'mail', jsonb_build_object('since', now(), 'reason', $2 || '@shop.test', 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, owed, customer)
-		must(audit.Backfill(t.Context(), db.Pool, audit.BackfillOptions{Pause: -1}))
+		must(auditfill.Run(t.Context(), db.Pool, auditfill.Options{Pause: -1}))
 		must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{
 			Pause: -1,
 			Copy:  admin.CopyTable(pgx.Identifier{"public", "old"}),

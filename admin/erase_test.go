@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/auditfill"
 )
 
 // publishAbout publishes an event that has key both as its aggregate key and as its data.
@@ -52,7 +53,7 @@ func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string
 	exec(t, db, "UPDATE events.outbox SET "+isDead+" WHERE id = $1", discarded)
 	addOwedRow(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
 
-	must(audit.Backfill(t.Context(), db.Pool, audit.BackfillOptions{Pause: -1}))
+	must(auditfill.Run(t.Context(), db.Pool, auditfill.Options{Pause: -1}))
 	must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{
 		Pause: -1,
 		Copy:  admin.CopyTable(pgx.Identifier{"public", `Old "events"`}),
@@ -174,7 +175,7 @@ func TestEraseWaitsForWriters(t *testing.T) {
 		"a move of a due event":     sql("SELECT events.outbox_move_due()"),
 		"an event behind a blocker": sql("SELECT FROM events.outbox FOR UPDATE; SELECT events.publish('customer', 42, 'Blocked')"),
 		"a backfill": func(ctx context.Context, tx pgx.Tx) error {
-			_, err := audit.Backfill(ctx, tx, audit.BackfillOptions{Pause: -1})
+			_, err := auditfill.Run(ctx, tx, auditfill.Options{Pause: -1})
 			return err
 		},
 		"the first discard to a table": func(ctx context.Context, tx pgx.Tx) error {

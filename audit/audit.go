@@ -6,7 +6,7 @@
 //
 //  1. Create the table with [Create] or `outbox audit create`, or add [SQL] to your migrations.
 //  2. Run the worker with outbox.Config.Audit or `outbox run --audit`.
-//  3. Copy the events that were published earlier with [Backfill].
+//  3. Copy the events that were published earlier with `outbox audit backfill`.
 //
 // To archive only events that have a copy, set [admin.ArchiveOptions.Allow] to [Recorded]. For a
 // table with a different layout, write a function like [Record] and use it as

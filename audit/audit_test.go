@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/auditfill"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -131,15 +132,15 @@ func TestBackfill(t *testing.T) {
 			}
 		}
 		record(t, db, recorded...)
-		o := audit.BackfillOptions{BatchSize: 3, Pause: -1, DryRun: true}
-		if n, err := audit.Backfill(t.Context(), db.Pool, o); err != nil || n != int64(published-len(recorded)) {
+		o := auditfill.Options{BatchSize: 3, Pause: -1, DryRun: true}
+		if n, err := auditfill.Run(t.Context(), db.Pool, o); err != nil || n != int64(published-len(recorded)) {
 			rt.Fatalf("dry run: %d (%v), want %d", n, err, published-len(recorded))
 		}
 		o.DryRun = false
-		if n, err := audit.Backfill(t.Context(), db.Pool, o); err != nil || n != int64(published-len(recorded)) {
+		if n, err := auditfill.Run(t.Context(), db.Pool, o); err != nil || n != int64(published-len(recorded)) {
 			rt.Fatalf("copied %d (%v), want %d", n, err, published-len(recorded))
 		}
-		if n, err := audit.Backfill(t.Context(), db.Pool, o); err != nil || n != 0 {
+		if n, err := auditfill.Run(t.Context(), db.Pool, o); err != nil || n != 0 {
 			rt.Fatalf("copied %d again (%v)", n, err)
 		}
 		if n := count(t, db, "events.outbox o JOIN audit.events a ON a.outbox_id = o.id WHERE o.published_at IS NOT NULL"); n != published || count(t, db, "audit.events") != n {

@@ -24,6 +24,7 @@ import (
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/operate/auditfill"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
@@ -468,14 +469,14 @@ func TestRoles(t *testing.T) {
 			t.Error(err)
 		}
 		// Copy the events published so far, so that the next backfill finds exactly one.
-		if _, err := audit.Backfill(ctx, operator, audit.BackfillOptions{}); err != nil {
+		if _, err := auditfill.Run(ctx, operator, auditfill.Options{}); err != nil {
 			t.Error(err)
 		}
 		ids = append(ids, publish())
 		if err := queries.MarkPublishedBatch(ctx, eventsdb.MarkPublishedBatchParams{Ids: ids}); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := audit.Backfill(ctx, operator, audit.BackfillOptions{}); err != nil || n != 1 {
+		if n, err := auditfill.Run(ctx, operator, auditfill.Options{}); err != nil || n != 1 {
 			t.Errorf("Backfill = %d, %v, want the one event without a copy", n, err)
 		}
 		for _, conn := range []*pgx.Conn{worker, operator} {
@@ -501,7 +502,7 @@ func TestRoles(t *testing.T) {
 	t.Run("the operator erases, with more grants", func(t *testing.T) {
 		exec(t, publisher, "SELECT events.publish('customer', 7, 'Placed'), events.schedule('k', '2999-01-01', 'customer', 7, 'Reminded')")
 		exec(t, owner, "UPDATE events.outbox SET published_at = now()", "INSERT INTO events.outbox_discarded SELECT id, to_jsonb(o) FROM events.outbox o")
-		must(audit.Backfill(ctx, operator, audit.BackfillOptions{Pause: -1}))(t)
+		must(auditfill.Run(ctx, operator, auditfill.Options{Pause: -1}))(t)
 		if _, err := admin.Erase(ctx, operator, "customer/7", admin.EraseOptions{}); err == nil || !strings.Contains(err.Error(), manual.URL+"roles.md#erasing ") {
 			t.Errorf("Erase without the grants: %v, want an error that names the section Erasing", err)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/operate/auditfill"
 )
 
 // NewAuditCommand returns `outbox audit`.
@@ -76,7 +77,7 @@ again.`,
 		if err := audit.Check(ctx, conn, !dryRun, true); err != nil {
 			return err
 		}
-		n, err := audit.Backfill(ctx, conn, audit.BackfillOptions{DryRun: dryRun})
+		n, err := auditfill.Run(ctx, conn, auditfill.Options{DryRun: dryRun})
 		did := "copied"
 		if dryRun {
 			did = "would copy"
