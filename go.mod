@@ -21,6 +21,7 @@ require (
 	go.uber.org/goleak v1.3.0 // v1.3.0 ignores the goroutines of fuzz tests
 	golang.org/x/sync v0.22.0
 	golang.org/x/sys v0.44.0 // v0.44.0 fixes GO-2026-5024
+	golang.org/x/text v0.41.0
 	golang.org/x/time v0.10.0 // v0.10.0 fixes an overflow at very low rates
 	pgregory.net/rapid v1.3.0 // v1.3.0 adds SyncTest
 )
@@ -37,5 +38,4 @@ require (
 	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
 	go.opentelemetry.io/otel/metric v1.45.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
-	golang.org/x/text v0.41.0 // indirect
 )

@@ -136,6 +136,11 @@ func TestCatalogueInEveryForm(t *testing.T) {
 			t.Errorf("%s: %s", name, got)
 		}
 	}
+	for name, form := range saved.UnreadableForms(want) {
+		if _, err := Parse([]byte(form.Content)); !form.IsRefusedBy(err) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 	checkedOutOnWindows := saved.Forms(string(describe(t, placed).JSON()))["CRLF"]
 	if err := checkOrUpdate("Test", saved.File(t, checkedOutOnWindows), false, []Definition{placed}); err != nil {
 		t.Error(err)

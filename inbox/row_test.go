@@ -62,6 +62,8 @@ func TestStoredExactlyOrRefused(t *testing.T) {
 		{kind: "text/json", body: "\"\xfc\"", refused: "not valid UTF-8"},
 		{kind: "text/json", body: "[1,]", refused: "at byte 4"},
 		{kind: "text/\xff", refused: "not valid UTF-8"},
+		{body: "\xff\xfe1\x00", data: `"//4xAA=="`, binary: true},
+		{body: "\ufeff[1]", data: "[1]"},
 		{body: "hello", data: `"hello"`},
 		{body: "\xff", data: `"/w=="`, binary: true},
 		{body: "[9007199254740993.10, 1e400]", data: "[9007199254740993.10, 1e400]"},

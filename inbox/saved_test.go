@@ -32,3 +32,22 @@ func TestBodiesInEveryForm(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreadableBodiesAreRefused(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	in := newInbox(t, inbox.Config{DB: db.Pool})
+	const event = `{"id": "1", "source": "/shop", "type": "Paid", "data": 1}`
+	for kind, body := range map[string]string{"json": `"text"`, "cloudevents+json": event, "cloudevents-batch+json": "[" + event + "]"} {
+		for name, form := range saved.UnreadableForms(body + "\n") {
+			r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(form.Content))
+			r.Header = http.Header{"Content-Type": {"application/" + kind}, "Ce-Id": {"1"}, "Ce-Source": {"/shop"}, "Ce-Type": {"Paid"}}
+			if got := answer(in, r); got.Code/100 != 4 || !strings.Contains(got.Body.String(), form.Cause) {
+				t.Errorf("%s, %s: %d %s", kind, name, got.Code, got.Body)
+			}
+		}
+	}
+	if stored := events(t, db); len(stored) > 0 {
+		t.Errorf("stored %+v", stored)
+	}
+}

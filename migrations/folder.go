@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/outbox/outbox/internal/lib/input"
 )
 
 // File is a file that [WriteFiles] has written.
@@ -129,9 +131,13 @@ func readFolder(dir string) ([]numberedFile, error) {
 // golang-migrate's files, and golang-migrate silently ignores those of goose.
 func checkSameFormat(existing []numberedFile, format Format) error {
 	for _, file := range existing {
-		text, err := os.ReadFile(file.path)
+		content, err := os.ReadFile(file.path)
 		if err != nil {
 			return err
+		}
+		text, err := input.Decode(content)
+		if err != nil {
+			return fmt.Errorf("%s: %w", file.path, err)
 		}
 		isGoose := bytes.Contains(bytes.ToLower(text), []byte("+goose up"))
 		switch {

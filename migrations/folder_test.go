@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/outbox/outbox/internal/lab/testrig/saved"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -136,6 +137,8 @@ func TestWriteFilesRefuses(t *testing.T) {
 		"a step that is there":    {"00007_outbox_v13_owed.sql", "-- +goose Up", migrations.FormatGoose, "add --from 13"},
 		"a folder that is whole":  {"00007_outbox_v14_history.up.sql", "", migrations.FormatPlain, "up to date"},
 		"a folder of goose":       {"00001_a.sql", "-- +goose Up", migrations.FormatPlain, "add --format goose"},
+		"goose in UTF-16":         {"00001_a.sql", saved.Forms("-- +goose Up")["UTF-16LE"], migrations.FormatPlain, "add --format goose"},
+		"a file in UTF-32":        {"00001_a.sql", saved.UnreadableForms("-- +goose Up")["UTF-32LE"].Content, migrations.FormatPlain, "NUL byte"},
 		"a folder of another":     {"000001_a.up.sql", "", migrations.FormatGoose, "leave out --format goose"},
 		"a folder of Flyway":      {"V1__a.sql", "", migrations.FormatGoose, "leave out --format goose"},
 		"a step that Flyway has":  {"V2__outbox_v13_owed.sql", "", migrations.FormatPlain, "add --from 13"},

@@ -47,6 +47,8 @@ func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 func readPEM(option, file string) ([]byte, error) {
 	text, err := input.ReadSetting(file)
 	switch {
+	case errors.Is(err, input.ErrNUL):
+		return nil, fmt.Errorf("%s: %s has a NUL byte, as in DER, or UTF-16 without a byte order mark: save it in PEM, as UTF-8", option, file)
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", option, redact.FileError(err))
 	case !bytes.Contains(text, []byte("-----BEGIN ")):

@@ -47,6 +47,22 @@ func TestSecretsInEveryForm(t *testing.T) {
 			t.Errorf("%s: secret and header: %v", name, err)
 		}
 	}
+	for name, form := range saved.UnreadableForms(secret + "\n") {
+		file := saved.File(t, form.Content)
+		errs := make(map[string]error)
+		_, errs["token"] = TokenFile(file)(t.Context())
+		_, errs["secret"] = NewWebhook(WebhookConfig{URL: "http://localhost", Source: "/shop", SecretFiles: []string{file}})
+		_, errs["header"] = NewWebhook(WebhookConfig{URL: "http://localhost", Source: "/shop", HeaderFiles: map[string][]string{"Key": {file}}})
+		_, errs["certificate"] = readPEM("ca-file", file)
+		a := withFiles(t, map[string]string{"password-file": form.Content})
+		a.Credentials()
+		errs["password"] = a.Err()
+		for kind, err := range errs {
+			if !form.IsRefusedBy(err) {
+				t.Errorf("%s, %s: %v", name, kind, err)
+			}
+		}
+	}
 	large := saved.File(t, strings.Repeat("a", input.MaxSetting+1))
 	if _, err := TokenFile(large)(t.Context()); err == nil || !strings.Contains(err.Error(), "4 MiB") {
 		t.Errorf("a large token: %v", err)
@@ -90,6 +106,11 @@ func TestAnswersInEveryForm(t *testing.T) {
 	for name, form := range saved.Forms(`{"message": "no café for s3cr3t"}` + "\n") {
 		if got := extractReason([]byte(form), redact.Secrets{"s3cr3t"}); got != "no café for "+redact.Mark {
 			t.Errorf("%s: %q", name, got)
+		}
+	}
+	for name, form := range saved.UnreadableForms("no café for s3cr3t\n") {
+		if got := extractReason([]byte(form.Content), redact.Secrets{"s3cr3t"}); got != "" {
+			t.Errorf("%s: got %q, want nothing of a text in which the secret cannot be found", name, got)
 		}
 	}
 }

@@ -94,11 +94,7 @@ func (m *Message) aggregateAttributesInHeaders() aggregateAttributes {
 // aggregateAttributesInBody reads a message in the structured mode, up to the first error in the
 // JSON.
 func aggregateAttributesInBody(body []byte) aggregateAttributes {
-	if text, err := input.Decode(body); err == nil {
-		body = text
-	}
-	// If Decode failed on invalid UTF-8, the byte order mark is still there.
-	body = bytes.TrimPrefix(body, []byte("\ufeff"))
+	body, _ = input.Decode(body) // The text before a fault may have the attributes.
 	found := make(aggregateAttributes)
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	if first, _ := decoder.Token(); first != json.Delim('{') {

@@ -81,8 +81,8 @@ func bodyAsJSON(contentType string, body []byte) (data json.RawMessage, binary b
 		return json.RawMessage("null"), false, nil
 	}
 
-	// Without a media type, try JSON, but not in UTF-16: binary data can look like UTF-16.
-	if isJSON || mediaType == "" && !input.IsUTF16(body) {
+	// Without a media type, try JSON, but only in UTF-8: binary data can look like UTF-16.
+	if isJSON || mediaType == "" && utf8.Valid(body) {
 		data, err = readJSON(body)
 		if err == nil {
 			return data, false, nil

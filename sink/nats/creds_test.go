@@ -19,6 +19,11 @@ a.b.c
 SUAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAEQ
 ------END USER NKEY SEED------
 `
+	for name, form := range saved.UnreadableForms(creds) {
+		if _, err := readCreds(saved.File(t, form.Content)); !form.IsRefusedBy(err) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 	nonce := []byte("nonce")
 	want := ed25519.Sign(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), nonce)
 	for name, form := range saved.Forms(creds) {

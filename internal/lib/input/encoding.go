@@ -1,142 +1,69 @@
 package input
 
 import (
-	"bufio"
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// encoding is the text encoding detected from the first bytes of an input.
-type encoding struct {
-	bomLen int              // the length of the byte order mark
-	utf16  binary.ByteOrder // nil unless the text is UTF-16
-}
+// ErrNUL is the error for text with a NUL byte.
+var ErrNUL = errors.New("the text has a NUL byte, as in UTF-16 without a byte order mark, UTF-32 or gzip: " +
+	"save it as plain UTF-8")
 
-// sniffLen is the number of bytes that detectEncoding needs.
-const sniffLen = 4
+var errHalfCharacter = errors.New("the text is UTF-16 and has half of a character")
 
-func detectEncoding(start []byte) (encoding, error) {
-	hasPrefix := func(prefix string) bool { return bytes.HasPrefix(start, []byte(prefix)) }
-	// Without a byte order mark, two ASCII characters reveal UTF-16 by their alternating zero bytes
-	// (RFC 4627, section 3).
-	zeros := func(at, other int) bool {
-		return len(start) >= sniffLen && start[at]|start[at+2] == 0 && start[other] != 0 && start[other+2] != 0
-	}
-	switch {
-	case hasPrefix("\xef\xbb\xbf"):
-		return encoding{bomLen: 3}, nil
-	case hasPrefix("\xff\xfe\x00\x00"), hasPrefix("\x00\x00\xfe\xff"):
-		return encoding{}, errors.New("the text is UTF-32: save it as UTF-8")
-	case hasPrefix("\x1f\x8b\x08"):
-		return encoding{}, errors.New("the text is compressed with gzip: unpack it first")
-	case hasPrefix("\xff\xfe"):
-		return encoding{2, binary.LittleEndian}, nil
-	case hasPrefix("\xfe\xff"):
-		return encoding{2, binary.BigEndian}, nil
-	case zeros(1, 0):
-		return encoding{0, binary.LittleEndian}, nil
-	case zeros(0, 1):
-		return encoding{0, binary.BigEndian}, nil
-	}
-	return encoding{}, nil
-}
-
-// IsUTF16 reports whether [Decode] treats a text that begins with start as UTF-16.
-func IsUTF16(start []byte) bool {
-	e, _ := detectEncoding(start)
-	return e.utf16 != nil
-}
-
-// Decode drops a byte order mark, and converts UTF-16 to UTF-8. It does not copy other text.
-func Decode(text []byte) ([]byte, error) {
-	e, err := detectEncoding(text)
+// Decode drops a byte order mark, and converts UTF-16 to UTF-8 if the mark says so. With an error,
+// it returns the text before the fault.
+func Decode(raw []byte) ([]byte, error) {
+	text, _, err := transform.Bytes(newDecoder(), raw)
 	if err != nil {
-		return nil, err
-	}
-	text = text[e.bomLen:]
-	if e.utf16 == nil {
-		return text, nil
-	}
-	text, err = io.ReadAll(&utf16Reader{src: bufio.NewReader(bytes.NewReader(text)), order: e.utf16})
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", position(text, len(text)), err)
+		return text, fmt.Errorf("%s: %w", position(text, len(text)), err)
 	}
 	return text, nil
 }
 
-// newDecodingReader is the streaming form of [Decode].
-func newDecodingReader(r io.Reader) (*bufio.Reader, error) {
-	const buffer = 64 << 10
-	src := bufio.NewReaderSize(r, buffer)
-	start, err := src.Peek(sniffLen)
-	if err != nil && err != io.EOF {
-		return nil, err
-	}
-	e, err := detectEncoding(start)
-	_, _ = src.Discard(e.bomLen) // This cannot fail, because the bytes are buffered.
-	if e.utf16 != nil {
-		src = bufio.NewReaderSize(&utf16Reader{src: src, order: e.utf16}, buffer)
-	}
-	return src, err
+// decoder adds two checks to the library's decoder. It fails at a NUL byte, and where the library
+// has substituted U+FFFD for invalid UTF-16.
+type decoder struct {
+	transform.Transformer
+	start string // the first two bytes of the input
 }
 
-// utf16Reader converts UTF-16 to UTF-8, and returns an error for invalid input. The decoder in
-// golang.org/x/text would silently substitute U+FFFD.
-type utf16Reader struct {
-	src   *bufio.Reader
-	order binary.ByteOrder
-	ready bytes.Buffer
-	err   error
+func newDecoder() *decoder {
+	return &decoder{Transformer: unicode.BOMOverride(transform.Nop)}
 }
 
-var errHalfCharacter = errors.New("the text is UTF-16 and has half of a character")
+// encodedReplacement maps each byte order mark of UTF-16 to the bytes of U+FFFD in that order.
+var encodedReplacement = map[string][]byte{"\xff\xfe": {0xfd, 0xff}, "\xfe\xff": {0xff, 0xfd}}
 
-// Read blocks for at most one character, so that a line from a pipe is passed on immediately.
-func (u *utf16Reader) Read(p []byte) (int, error) {
-	for u.err == nil && u.ready.Len() < len(p) && (u.ready.Len() == 0 || u.src.Buffered() >= 4) {
-		var r rune
-		r, u.err = u.readRune()
-		if u.err == nil {
-			u.ready.WriteRune(r)
+// Transform implements [transform.Transformer].
+func (d *decoder) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	nDst, nSrc, err = d.Transformer.Transform(dst, src, atEOF)
+	if at := bytes.IndexByte(dst[:nDst], 0); at >= 0 {
+		nDst = at
+		err = ErrNUL
+	}
+
+	if d.start == "" && nSrc >= 2 {
+		d.start = string(src[:2])
+		src = src[2:]
+	}
+	replacement := encodedReplacement[d.start]
+	if replacement == nil { // Only UTF-16 is converted.
+		return nDst, nSrc, err
+	}
+	for at, r := range string(dst[:nDst]) {
+		if r == utf8.RuneError && !bytes.HasPrefix(src, replacement) {
+			return at, nSrc, errHalfCharacter
 		}
+		src = src[2*utf16.RuneLen(r):]
 	}
-	if u.ready.Len() == 0 {
-		return 0, u.err
-	}
-	return u.ready.Read(p)
-}
-
-func (u *utf16Reader) readRune() (rune, error) {
-	first, err := u.readCodeUnit()
-	if !utf16.IsSurrogate(first) {
-		return first, err
-	}
-	second, err := u.readCodeUnit()
-	if err != nil && err != io.EOF {
-		return 0, err
-	}
-	if r := utf16.DecodeRune(first, second); r != utf8.RuneError {
-		return r, nil
-	}
-	return 0, errHalfCharacter
-}
-
-func (u *utf16Reader) readCodeUnit() (rune, error) {
-	pair, err := u.src.Peek(2)
-	if len(pair) == 1 && err == io.EOF {
-		err = errHalfCharacter
-	}
-	if err != nil {
-		return 0, err
-	}
-	unit := rune(u.order.Uint16(pair))
-	_, err = u.src.Discard(2)
-	return unit, err
+	return nDst, nSrc, err
 }
 
 // CheckUTF8 returns an error with the position of the first byte that is not valid UTF-8.

@@ -1,16 +1,15 @@
 // Package input reads text from files and request bodies, in the encodings that editors, shells and
 // Windows produce.
 //
-// It drops byte order marks, converts UTF-16, accepts LF, CRLF and CR line endings, and limits the
-// size. It never replaces invalid UTF-8; use [CheckUTF8] to detect that. Files can hold secrets, so
-// errors quote no content, except that JSON errors quote one character.
+// Text is UTF-8, unless a byte order mark says that it is UTF-16. Nothing is guessed, and no byte
+// is replaced: text with a NUL byte and invalid UTF-16 are refused, and invalid UTF-8 is passed on.
+// Use [CheckUTF8] to detect that. Files can hold secrets, so errors quote no content, except that
+// JSON errors quote one character.
 //
-// Outbox therefore accepts UTF-8 and UTF-16, with or without a byte order mark. It ignores blank
-// lines, and spaces around a line. It refuses JSON in any other encoding, and reports the position
-// of the first invalid byte. There are three exceptions:
+// Outbox reads all its text through this package, with these exceptions:
 //
 //   - The certificates and the service file for a PostgreSQL connection must be plain UTF-8, with
-//     LF or CRLF line endings.
+//     LF or CRLF line endings, because pgx reads them.
 //   - An archive file must remain UTF-8 with LF or CRLF, because Outbox appends to it.
 //   - The limit of 4 MiB for certificates is not checked for SSL_CERT_FILE, or when a PostgreSQL
 //     certificate or service file is a pipe instead of a regular file.
@@ -49,8 +48,8 @@ func Read(r io.Reader, limit int) ([]byte, error) {
 		return nil, fmt.Errorf("the file is larger than the limit of %s", formatSize(limit))
 	}
 	text, err = Decode(text)
-	if bytes.IndexByte(text, '\r') < 0 {
-		return text, err
+	if err != nil {
+		return nil, err
 	}
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n")), nil

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -20,6 +21,9 @@ func TestEveryFormGivesTheSameText(t *testing.T) {
 		if got, err := ReadSetting(saved.File(t, form)); string(got) != want || err != nil {
 			t.Errorf("%s: ReadSetting = %q, %v", name, got, err)
 		}
+		if name == "CR" {
+			continue // A line of JSON ends only at LF.
+		}
 		var lines []string
 		for line, err := range JSONLines(strings.NewReader(form), 100) {
 			if err != nil {
@@ -29,6 +33,68 @@ func TestEveryFormGivesTheSameText(t *testing.T) {
 		}
 		if len(lines) != 2 || strings.Join(lines, "\n") != want {
 			t.Errorf("%s: JSONLines = %q", name, lines)
+		}
+	}
+}
+
+// The padding moves the fault across the ends of the decoder's buffers.
+func TestUnreadableFormsAreRefused(t *testing.T) {
+	for _, padding := range []int{0, 1, 2037, 2038, 2039, 2040, 4090, 70_000} {
+		for name, form := range saved.UnreadableForms("[\"\ufffd😀" + strings.Repeat("a", padding) + "\"]\n") {
+			if text, err := Read(strings.NewReader(form.Content), MaxSetting); !form.IsRefusedBy(err) || text != nil {
+				t.Errorf("%s, padding %d: Read = %.20q, %v", name, padding, text, err)
+			}
+			var last error
+			for _, err := range JSONLines(strings.NewReader(form.Content), MaxSetting) {
+				last = err
+			}
+			if !form.IsRefusedBy(last) {
+				t.Errorf("%s, padding %d: JSONLines ends with %v", name, padding, last)
+			}
+		}
+	}
+}
+
+// Decode either refuses a text, or returns one that gives the same bytes when it is encoded again.
+// The test tries all short sequences of the bytes that have a meaning to the decoder.
+func TestDecodeNeverReplaces(t *testing.T) {
+	var extend func(text string, more int)
+	extend = func(text string, more int) {
+		checkLossless(t, text)
+		if more == 0 {
+			return
+		}
+		for _, c := range []string{"a", "\x00", "\xd8", "\xdc", "\xfd", "\xfe", "\xff"} {
+			extend(text+c, more-1)
+		}
+	}
+	for _, mark := range []string{"", "\ufeff", "\xff\xfe", "\xfe\xff"} {
+		extend(mark, 5)
+	}
+}
+
+func checkLossless(t *testing.T, text string) {
+	t.Helper()
+	decoded, err := Decode([]byte(text))
+	marked := "\ufeff" + string(decoded)
+	forms := []string{string(decoded), marked, saved.UTF16(marked, binary.LittleEndian), saved.UTF16(marked, binary.BigEndian)}
+	if err == nil && !slices.Contains(forms, text) {
+		t.Errorf("Decode has changed %q to %q", text, decoded)
+	}
+}
+
+func TestALongLineIsWhole(t *testing.T) {
+	want := strings.Repeat("é😀\ufffd", 100_000)
+	for name, form := range saved.Forms(want + "\n") {
+		var got []string
+		for line, err := range JSONLines(strings.NewReader(form), len(want)+10) {
+			if err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			got = append(got, string(line.Text))
+		}
+		if !slices.Equal(got, []string{want}) {
+			t.Errorf("%s: got %.20q", name, got)
 		}
 	}
 }
@@ -46,14 +112,15 @@ func numbered(r io.Reader) (all string) {
 
 func TestLineNumbers(t *testing.T) {
 	for text, want := range map[string]string{
-		"a\r\n\r\nb":               "1=a 3=b ",
-		"a\r\rb\r":                 "1=a 3=b ",
-		"a\r\r\nb\rc\nd":           "1=a 2=b 3=c 4=d ",
-		"[{}\r]\nb":                "1=[{}\r] 2=b ",
-		"\ufeffa\n\ufeffb":         "1=a 2=b ",
-		"a\n12345678901234567890":  "1=a 2=12345678901234567890 ",
-		"a\n123456789012345678901": "1=a line 2: is longer than the limit of 20 bytes",
-		"\xff\xfea\x00\n\x00b":     "1=a line 2: " + errHalfCharacter.Error(),
+		"a\r\n\r\nb":                    "1=a 3=b ",
+		"a\r\rb\r":                      "1=a\r\rb ",
+		"a\r\r\nb\rc\nd":                "1=a 2=b\rc 3=d ",
+		"a\r\n12345678901234567890\r\n": "1=a 2=12345678901234567890 ",
+		"[{}\r]\nb":                     "1=[{}\r] 2=b ",
+		"\ufeffa\n\ufeffb":              "1=a 2=b ",
+		"a\n12345678901234567890":       "1=a 2=12345678901234567890 ",
+		"a\n123456789012345678901":      "1=a line 2: is longer than the limit of 20 bytes",
+		"\xff\xfea\x00\n\x00b":          "1=a line 2: " + errHalfCharacter.Error(),
 	} {
 		if got := numbered(strings.NewReader(text)); got != want {
 			t.Errorf("%q: got %q, want %q", text, got, want)
@@ -66,7 +133,7 @@ type readerFunc func([]byte) (int, error)
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func TestALineDoesNotWaitForTheNext(t *testing.T) {
-	for _, text := range []string{"[12]\n", "[12]\r", saved.UTF16("[12]\n", binary.LittleEndian)} {
+	for _, text := range []string{"[12]\n", "[12]\r\n", saved.UTF16("\ufeff[12]\n", binary.LittleEndian)} {
 		pipe := readerFunc(func([]byte) (int, error) { t.Errorf("%q: read beyond the line", text); return 0, io.EOF })
 		for range JSONLines(io.MultiReader(strings.NewReader(text), pipe), 20) {
 			break
@@ -80,6 +147,7 @@ func TestRefusalsHaveCauseAndPlace(t *testing.T) {
 		"\x1f\x8b\x08\x00":              "gzip",
 		"\xff\xfea\x00\x00\xd8b\x00":    "at byte 2: the text is UTF-16 and has half",
 		"\xfe\xff\xd8\x00":              "half of a character",
+		"\ufeff\"\xe9\"":                "not valid UTF-8 at byte 2",
 		"[\r\"é\xe9\"]":                 "not valid UTF-8 at line 2, column 3",
 		"[1,\r\n2,x]":                   "at line 2, column 3: invalid character 'x'",
 		"[1,\n“a”]":                     "at line 2, column 1: invalid character",
@@ -112,13 +180,6 @@ func FuzzInput(f *testing.F) {
 		if err := CheckJSON(text); (err == nil) != (json.Valid(text) && utf8.Valid(text)) {
 			t.Errorf("CheckJSON = %v", err)
 		}
-		e, _ := detectEncoding(text)
-		decoded, err := Decode(text)
-		if order, ok := e.utf16.(binary.AppendByteOrder); ok {
-			decoded = []byte(saved.UTF16(string(decoded), order))
-		}
-		if err == nil && !bytes.Equal(decoded, text[e.bomLen:]) {
-			t.Errorf("Decode has changed the text to %q", decoded)
-		}
+		checkLossless(t, string(text))
 	})
 }

@@ -21,7 +21,7 @@ type intactEnd struct {
 }
 
 const (
-	// headBytes is how much of a line is read to recognise its encoding and the event's id.
+	// headBytes is how much of a line is read to recognise the event's id.
 	headBytes = 4096
 	// maxParsedBytes bounds the memory for checking one line. Events can be longer than this.
 	maxParsedBytes = 32 << 20
@@ -37,8 +37,6 @@ func checkPlain(file io.ReaderAt, size int64) (intactEnd, error) {
 	switch {
 	case err != nil:
 		return intactEnd{}, err
-	case input.IsUTF16(head):
-		return intactEnd{}, errors.New("it exists already and is UTF-16: save it as UTF-8, or give another file")
 	case bytes.HasPrefix(head, gzipMagic):
 		return intactEnd{}, errors.New("it exists already and is compressed: end its name in .gz, or give another file")
 	case size <= headBytes && len(input.Trim(head)) == 0:
@@ -50,7 +48,7 @@ func checkPlain(file io.ReaderAt, size int64) (intactEnd, error) {
 		return intactEnd{}, err
 	}
 	if (start > 0 || size > maxParsedBytes) && !startsWithEvent(io.NewSectionReader(file, 0, size)) {
-		return intactEnd{}, contentError("contains something other than events", 0)
+		return intactEnd{}, notEventsError(head, 0)
 	}
 	return checkLastLine(file, start, size)
 }
@@ -72,9 +70,17 @@ func checkLastLine(file io.ReaderAt, start, size int64) (intactEnd, error) {
 	case complete && bytes.ContainsRune(rest, '\r'):
 		return intactEnd{}, contentError("has lines that end in CR alone", start)
 	case complete, !bytes.HasPrefix([]byte(`{"`), tail[:min(2, len(tail))]):
-		return intactEnd{}, contentError("contains something other than events", start)
+		return intactEnd{}, notEventsError(tail, start)
 	}
 	return intactEnd{offset: start}, nil
+}
+
+// notEventsError returns the error for content at offset that is not an event.
+func notEventsError(content []byte, offset int64) error {
+	if bytes.IndexByte(content, 0) >= 0 {
+		return errors.New("it exists already and has NUL bytes, as in UTF-16: save it as UTF-8, or give another file")
+	}
+	return contentError("contains something other than events", offset)
 }
 
 func readPart(file io.ReaderAt, start, length int64) ([]byte, error) {

@@ -21,9 +21,15 @@ func TestArchiveInEveryForm(t *testing.T) {
 	forms["sorted names"] = `{"attempts": 0, "id": 1}` + "\n"
 	forms["deep"] = `{"id": 1, "payload": ` + strings.Repeat("[", 12000) + strings.Repeat("]", 12000) + "}\n"
 	forms["other JSON"] = `{"name": "shop"}`
+	for name, form := range saved.UnreadableForms(event + "\n") {
+		if strings.HasPrefix(name, "UTF-") {
+			forms[name] = form.Content
+		}
+	}
+	forms["UTF-16 without a newline"] = saved.UnreadableForms(event)["UTF-16LE without a mark"].Content
 	for name, form := range forms {
 		wantErr := map[string]string{"CR": "CR alone", "other JSON": "something other"}[name]
-		if strings.HasPrefix(name, "UTF-16") {
+		if strings.HasPrefix(name, "UTF-") {
 			wantErr = "UTF-16"
 		}
 		end, err := checkPlain(strings.NewReader(form), int64(len(form)))
@@ -34,6 +40,16 @@ func TestArchiveInEveryForm(t *testing.T) {
 		if !ok {
 			t.Errorf("%s: %+v of %d bytes, %v", name, end, len(form), err)
 		}
+	}
+}
+
+// A power failure can leave NUL bytes at the end of a file. They are no sign of another encoding.
+func TestTornTailWithNULBytes(t *testing.T) {
+	t.Parallel()
+	const whole = `{"id": 1}` + "\n"
+	file := strings.NewReader(whole + `{"id": 2, "pay` + "\x00\x00\x00")
+	if end, err := checkPlain(file, file.Size()); err != nil || end.offset != int64(len(whole)) {
+		t.Errorf("got %+v, %v, want the end of the first line", end, err)
 	}
 }
 

@@ -46,7 +46,10 @@ func ParseAddress(address string) (*pgxpool.Config, error) {
 		return nil, err
 	}
 
-	config.ConnConfig.Password = passwordOf(bare, &config.ConnConfig.Config)
+	config.ConnConfig.Password, err = passwordOf(bare, &config.ConnConfig.Config)
+	if err != nil {
+		return nil, err
+	}
 	rereadPassword(config.ConnConfig)
 	installSettings(config.ConnConfig, nil)
 	return config, nil
@@ -104,7 +107,11 @@ func CurrentPassword(cfg *pgx.ConnConfig) string {
 	if err != nil {
 		return cfg.Password
 	}
-	return cmp.Or(passwordOf(cfg.ConnString(), reparsed), cfg.Password)
+	password, err := passwordOf(cfg.ConnString(), reparsed)
+	if err != nil {
+		return cfg.Password
+	}
+	return cmp.Or(password, cfg.Password)
 }
 
 // rereadPassword makes each new connection reread the password file and the service file. On its

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net/url"
 	"os"
@@ -97,21 +98,30 @@ func checkFileSize(info os.FileInfo) error {
 
 // passwordOf returns the password that pgx found. If there is none, it searches the password file
 // itself, because the file may have an encoding that pgx cannot read.
-func passwordOf(address string, c *pgconn.Config) string {
+func passwordOf(address string, c *pgconn.Config) (string, error) {
+	if strings.Contains(c.Password, "\x00") {
+		return "", errors.New("the password has a NUL byte: save its file as plain UTF-8")
+	}
 	if c.Password != "" {
-		return c.Password
+		return c.Password, nil
 	}
 	name := regularFilePath(address, "passfile")
-	text, _ := input.ReadSetting(name) // The file is optional: the server may need no password.
+	text, err := input.ReadSetting(name)
+	if _, failed := errors.AsType[*fs.PathError](err); failed {
+		return "", nil // The file is optional: the server may need no password.
+	}
+	if err != nil {
+		return "", fmt.Errorf("passfile %q: %w", name, err)
+	}
 	file, err := pgpassfile.ParsePassfile(bytes.NewReader(text))
 	if err != nil {
-		return ""
+		return "", nil // pgx also ignores a file that it cannot parse.
 	}
 	host := c.Host
 	if network, _ := pgconn.NetworkAddress(c.Host, c.Port); network == "unix" {
 		host = "localhost"
 	}
-	return file.FindPassword(host, strconv.Itoa(int(c.Port)), c.Database, c.User)
+	return file.FindPassword(host, strconv.Itoa(int(c.Port)), c.Database, c.User), nil
 }
 
 // describeMisencodedFiles returns a suffix for an error message. It names each file of the given
@@ -122,8 +132,8 @@ func describeMisencodedFiles(address string, options ...string) (description str
 		text, _ := os.ReadFile(name) // pgx reports a file that it cannot open.
 		var problem string
 		switch {
-		case input.IsUTF16(text):
-			problem = "is UTF-16: save it as UTF-8"
+		case bytes.IndexByte(text, 0) >= 0:
+			problem = "is UTF-16 or binary: save it as UTF-8, and a certificate or key as PEM"
 		case bytes.HasPrefix(text, []byte("\ufeff")):
 			problem = "has a byte order mark: save it without one"
 		case bytes.Count(text, []byte("\r")) > bytes.Count(text, []byte("\r\n")):

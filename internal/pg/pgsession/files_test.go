@@ -34,6 +34,18 @@ func TestPasswordFileInEveryForm(t *testing.T) {
 	}
 }
 
+func TestUnreadablePasswordFileIsRefused(t *testing.T) {
+	t.Setenv("PGPASSWORD", "")
+	forms := saved.UnreadableForms("db.test:*:*:app:sesame\n")
+	delete(forms, "UTF-16 appended to UTF-8") // pgx finds the password in the first half.
+	for name, form := range forms {
+		_, err := pgsession.ParseAddress("host=db.test user=app passfile=" + saved.File(t, form.Content))
+		if !form.IsRefusedBy(err) || strings.Contains(err.Error(), "sesame") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestFilesOfPgxWorkOrAreNamed(t *testing.T) {
 	t.Parallel()
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
@@ -49,7 +61,11 @@ func TestFilesOfPgxWorkOrAreNamed(t *testing.T) {
 		address += " " + option + "=" + saved.File(t, text)
 	}
 	for option, text := range files {
-		for name, form := range saved.Forms(text) {
+		forms := saved.Forms(text)
+		for _, name := range []string{"UTF-16LE without a mark", "UTF-16BE without a mark", "UTF-32LE"} {
+			forms[name] = saved.UnreadableForms(text)[name].Content
+		}
+		for name, form := range forms {
 			file := saved.File(t, form)
 			config, err := pgsession.ParseAddress(address + " " + option + "=" + file)
 			if err == nil && config.ConnConfig.Host != "db.test" || err != nil && !strings.Contains(err.Error(), fmt.Sprintf("%s %q", option, file)) {

@@ -27,6 +27,11 @@ func TestPeopleInEveryForm(t *testing.T) {
 			t.Errorf("%s: %d people, %v", name, len(p), err)
 		}
 	}
+	for name, form := range saved.UnreadableForms("ana:correct horse\n") {
+		if _, err := ReadPasswords(saved.File(t, form.Content)); !form.IsRefusedBy(err) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }
 
 func TestPeopleInDoubt(t *testing.T) {

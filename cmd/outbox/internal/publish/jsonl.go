@@ -153,10 +153,14 @@ func checkLine(text []byte) error {
 	case len(text) == 1:
 		return errors.New("is not JSON: `jq -c .` puts each object on one line")
 	}
-	if err := input.CheckJSON(text); err != nil {
-		return fmt.Errorf("is not JSON: %w", err)
+	err := input.CheckJSON(text)
+	switch {
+	case err == nil:
+		return nil
+	case bytes.ContainsRune(text, '\r'):
+		return fmt.Errorf("is not JSON: %w (a CR alone does not end a line: save the file with LF or CRLF)", err)
 	}
-	return nil
+	return fmt.Errorf("is not JSON: %w", err)
 }
 
 // exportedNumber matches an integer as table exports write it, such as 2.0 or "2".

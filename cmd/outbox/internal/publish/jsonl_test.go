@@ -158,11 +158,22 @@ func TestBatches(t *testing.T) {
 		t.Parallel()
 		_, want, _ := read(t, strings.NewReader(eventLines(2)))
 		forms := saved.Forms(eventLines(2))
+		delete(forms, "CR")
 		forms["joined files"] = "\ufeff" + eventLine(1) + "\ufeff" + eventLine(2)
 		forms["padded names"] = strings.NewReplacer(`:"`, `:" `, `",`, ` ",`).Replace(eventLines(2))
 		for name, form := range forms {
 			if _, got, err := read(t, strings.NewReader(form)); err != nil || !reflect.DeepEqual(got.messages, want.messages) {
 				t.Errorf("%s: %+v, %v", name, got, err)
+			}
+		}
+	})
+	t.Run("are refused in other forms", func(t *testing.T) {
+		t.Parallel()
+		forms := saved.UnreadableForms(eventLines(2))
+		forms["CR"] = saved.Unreadable{Content: saved.Forms(eventLines(2))["CR"], Cause: "CR alone"}
+		for name, form := range forms {
+			if _, _, err := read(t, strings.NewReader(form.Content)); !form.IsRefusedBy(err) {
+				t.Errorf("%s: %v", name, err)
 			}
 		}
 	})
