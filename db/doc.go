@@ -1,4 +1,5 @@
-// Package db holds the outbox's SQL. It is internal to this module and not meant to be imported.
+// Package db holds the outbox's SQL. Its only exported name, [Roles], serves the command `outbox`,
+// and can change in any release.
 //
 // The tables, functions and triggers are in the directory schema, which begins with an overview.
 //

@@ -259,7 +259,7 @@ func TestRoles(t *testing.T) {
 			"DELETE FROM events.outbox",
 			"TRUNCATE events.outbox_owed",
 			"SELECT nextval('events.outbox_id_seq')",
-			"SELECT * FROM "+migrations.Table,
+			"SELECT * FROM events.outbox_migrations",
 			"ALTER TABLE events.outbox DISABLE TRIGGER outbox_notify",
 			"SELECT events.outbox_set_notify('off')",
 		)

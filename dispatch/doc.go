@@ -4,6 +4,10 @@
 // for the less common wrappers [Overloaded], [PerhapsUnavailable] and [PerhapsBlocked], or for
 // [BatchFunc].
 //
+// The handlers, error wrappers, retry policies and results are for services. [Dispatcher] and the
+// types of its methods, such as [Outcome], only connect the parts of the worker, and can change in
+// any release. So can the options of a subscription that package outbox does not export.
+//
 // An event passes through these files of [the source]:
 //
 //	registry.go  finds the subscribers of the event's type, and applies middleware

@@ -34,3 +34,9 @@ func StepwiseGoose() string {
 
 // ReadTopics reads a copy of db/schema, as the exporter does.
 var ReadTopics = readTopics
+
+// Table is goose's version table.
+const Table = versionTable
+
+// ErrNoModes is returned for a schema without notify modes.
+var ErrNoModes = errNoModes

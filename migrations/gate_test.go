@@ -16,6 +16,9 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
+// notifyVersion is the first schema version that has notify modes.
+const notifyVersion = 9
+
 // sleeper is a session that closes the gate, as a sleeping worker does.
 type sleeper struct{ conn *pgx.Conn }
 
@@ -254,7 +257,7 @@ func TestNotifyModes(t *testing.T) {
 		}
 		set(t, db, migrations.NotifyAlways)
 		exec(t, db, "ALTER TABLE events.outbox DISABLE TRIGGER outbox_notify")
-		down(t, db, migrations.NotifyVersion-1)
+		down(t, db, notifyVersion-1)
 		up(t, db)
 		if mode, err := migrations.Notify(t.Context(), config(t, db)); err != nil || mode != migrations.NotifyOff {
 			t.Errorf("after down and up it is %q (%v), want off", mode, err)
@@ -290,7 +293,7 @@ func TestNotifyModes(t *testing.T) {
 		t.Parallel()
 		for name, db := range map[string]*pgtest.DB{"none": pgtest.EmptyDatabase(t), "old": pgtest.Database(t)} {
 			if name == "old" {
-				down(t, db, migrations.NotifyVersion-1)
+				down(t, db, notifyVersion-1)
 			}
 			if _, err := migrations.Notify(t.Context(), config(t, db)); !errors.Is(err, migrations.ErrNoModes) {
 				t.Errorf("%s: %v", name, err)

@@ -31,14 +31,11 @@ const (
 // NotifyModes lists all valid modes.
 var NotifyModes = []NotifyMode{NotifyGated, NotifyAlways, NotifyOff}
 
-// NotifyVersion is the first schema version that supports a [NotifyMode].
-const NotifyVersion = 9
+// errNoModes is returned if the schema is missing, or too old to have a [NotifyMode].
+var errNoModes = errors.New("all or part of the outbox schema is missing, or it is older than version 9: run `outbox migrate up`")
 
-// ErrNoModes is returned if the schema is missing, or older than [NotifyVersion].
-var ErrNoModes = errors.New("all or part of the outbox schema is missing, or it is older than version 9: run `outbox migrate up`")
-
-// ErrNoTrigger is returned if the trigger that sends the NOTIFY is missing.
-var ErrNoTrigger = errors.New("publishers do not notify, because trigger outbox_notify of events.outbox is missing: run `outbox migrate up`, which repairs it")
+// errNoTrigger is returned if the trigger that sends the NOTIFY is missing.
+var errNoTrigger = errors.New("publishers do not notify, because trigger outbox_notify of events.outbox is missing: run `outbox migrate up`, which repairs it")
 
 // SetNotify changes a database's notify mode. It does not wait for open transactions, and new ones
 // use the mode immediately. Only the owner of the schema may call it.
@@ -52,7 +49,7 @@ func SetNotify(ctx context.Context, config *pgx.ConnConfig, mode NotifyMode) err
 	})
 }
 
-// Notify returns a database's notify mode, or [ErrNoTrigger].
+// Notify returns a database's notify mode, or an error if the trigger is missing.
 func Notify(ctx context.Context, config *pgx.ConnConfig) (mode NotifyMode, err error) {
 	err = withQueries(ctx, config, func(q *eventsdb.Queries) error {
 		mode, err = notifyMode(ctx, q)
@@ -64,12 +61,12 @@ func Notify(ctx context.Context, config *pgx.ConnConfig) (mode NotifyMode, err e
 func notifyMode(ctx context.Context, q *eventsdb.Queries) (NotifyMode, error) {
 	mode, err := q.NotifyMode(ctx)
 	if mode == schema.Missing {
-		return "", ErrNoTrigger
+		return "", errNoTrigger
 	}
 	return NotifyMode(mode), err
 }
 
-// withQueries calls do on a new connection. It returns [ErrNoModes] if the schema or its functions
+// withQueries calls do on a new connection. It returns [errNoModes] if the schema or its functions
 // are missing.
 func withQueries(ctx context.Context, config *pgx.ConnConfig, do func(*eventsdb.Queries) error) (err error) {
 	if !pgusable.Config(config) {
@@ -82,7 +79,7 @@ func withQueries(ctx context.Context, config *pgx.ConnConfig, do func(*eventsdb.
 	defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
 	err = do(eventsdb.New(conn))
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (pg.Code == errtext.UndefinedFunction || pg.Code == errtext.InvalidSchemaName) {
-		return ErrNoModes
+		return errNoModes
 	}
 	return withAdvice(err)
 }

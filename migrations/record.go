@@ -9,8 +9,8 @@ import (
 )
 
 // incompleteRecord is the difference for applied migrations that are missing from the record, which
-// is goose's version table ([Table]). A schema-only dump causes that, as does a tool that empties
-// all tables.
+// is goose's version table ([versionTable]). A schema-only dump causes that, as does a tool that
+// empties all tables.
 var incompleteRecord = schema.Difference{
 	Want:  schema.Object{Kind: schema.KindRecord, Relation: "outbox_migrations"},
 	State: "incomplete",
@@ -20,8 +20,8 @@ var incompleteRecord = schema.Difference{
 // goose's initial row for version 0.
 func isRecordComplete(ctx context.Context, db *sql.DB, version int) (bool, error) {
 	var recorded int
-	if err := db.QueryRowContext(ctx, "SELECT count(DISTINCT version_id) FROM "+Table+" WHERE is_applied").Scan(&recorded); err != nil {
-		return false, withAdvice(fmt.Errorf("read %s: %w", Table, err))
+	if err := db.QueryRowContext(ctx, "SELECT count(DISTINCT version_id) FROM "+versionTable+" WHERE is_applied").Scan(&recorded); err != nil {
+		return false, withAdvice(fmt.Errorf("read %s: %w", versionTable, err))
 	}
 	return recorded > version, nil
 }
@@ -32,9 +32,9 @@ const (
 	appliedAt = "COALESCE(m.tstamp AT TIME ZONE NULLIF(to_jsonb(m) ->> 'time_zone', current_setting('TimeZone')), m.tstamp::timestamptz)"
 	// advanceRecord moves the record's sequence past its rows. Logical replication copies the rows
 	// but not the sequence.
-	advanceRecord = "SELECT setval(pg_get_serial_sequence('" + Table + "', 'id'), max(id)) FROM " + Table
+	advanceRecord = "SELECT setval(pg_get_serial_sequence('" + versionTable + "', 'id'), max(id)) FROM " + versionTable
 	// rewriteRecord replaces all rows, because goose relies on the order of their ids.
-	rewriteRecord = "WITH old AS (DELETE FROM " + Table + " m RETURNING version_id, " + appliedAt + " AS tstamp) INSERT INTO " + Table + ` (version_id, is_applied, tstamp)
+	rewriteRecord = "WITH old AS (DELETE FROM " + versionTable + " m RETURNING version_id, " + appliedAt + " AS tstamp) INSERT INTO " + versionTable + ` (version_id, is_applied, tstamp)
 		SELECT v, true, COALESCE((SELECT max(tstamp) FROM old WHERE version_id = v), now()) FROM generate_series(0, $1::int) v ORDER BY v`
 )
 
@@ -49,13 +49,13 @@ func repairRecord(ctx context.Context, db *sql.DB, version int, done func(string
 		return err
 	}
 	if _, err := db.ExecContext(ctx, advanceRecord); err != nil {
-		return withAdvice(fmt.Errorf("set the sequence of %s: %w", Table, err))
+		return withAdvice(fmt.Errorf("set the sequence of %s: %w", versionTable, err))
 	}
 	if complete {
 		return nil
 	}
 	if _, err := db.ExecContext(ctx, rewriteRecord, version); err != nil {
-		return withAdvice(fmt.Errorf("repair %s: %w", Table, err))
+		return withAdvice(fmt.Errorf("repair %s: %w", versionTable, err))
 	}
 	done(repairedMessage(incompleteRecord))
 	return nil

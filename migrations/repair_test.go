@@ -226,7 +226,7 @@ func TestRepairFindsPublishersByARenamedSequence(t *testing.T) {
 
 func TestRepairAfterAnotherTool(t *testing.T) {
 	t.Parallel()
-	script, err := migrations.SQL(0, migrations.Latest)
+	script, err := migrations.Script(migrations.FormatPlain, 0, migrations.Latest)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 func readVersion(ctx context.Context, db *sql.DB) (version int, foreign bool, err error) {
 	var hasFunction, hasMeta, hasRecord bool
 	err = db.QueryRowContext(ctx, `SELECT to_regprocedure('events.outbox_schema_version()') IS NOT NULL, to_regclass('events.outbox_meta') IS NOT NULL,
-		to_regclass($1) IS NOT NULL`, Table).Scan(&hasFunction, &hasMeta, &hasRecord)
+		to_regclass($1) IS NOT NULL`, versionTable).Scan(&hasFunction, &hasMeta, &hasRecord)
 	switch {
 	case err != nil:
 		return 0, false, withAdvice(fmt.Errorf("inspect the schema: %w", err))
@@ -39,8 +39,8 @@ func readVersion(ctx context.Context, db *sql.DB) (version int, foreign bool, er
 		return version, true, nil
 	}
 	var recorded int
-	if err := db.QueryRowContext(ctx, "SELECT COALESCE(max(version_id), 0) FROM "+Table+" WHERE is_applied").Scan(&recorded); err != nil {
-		return version, false, withAdvice(fmt.Errorf("read %s: %w", Table, err))
+	if err := db.QueryRowContext(ctx, "SELECT COALESCE(max(version_id), 0) FROM "+versionTable+" WHERE is_applied").Scan(&recorded); err != nil {
+		return version, false, withAdvice(fmt.Errorf("read %s: %w", versionTable, err))
 	}
 	return max(version, recorded), false, nil
 }
@@ -83,8 +83,8 @@ func dropLeftovers(ctx context.Context, db *sql.DB) error {
 	if err != nil || version > 0 {
 		return err
 	}
-	if _, err := db.ExecContext(ctx, "DROP TABLE IF EXISTS "+Table); err != nil {
-		return withAdvice(fmt.Errorf("drop %s: %w", Table, err))
+	if _, err := db.ExecContext(ctx, "DROP TABLE IF EXISTS "+versionTable); err != nil {
+		return withAdvice(fmt.Errorf("drop %s: %w", versionTable, err))
 	}
 
 	var droppable bool

@@ -47,13 +47,12 @@ func (f Format) validate() error {
 	return nil
 }
 
-// SQL returns the [Script] in [FormatPlain]: SQL(0, [Latest]) is the whole schema, with each
-// object defined once, as in https://github.com/outbox/outbox/blob/main/db/schema
-func SQL(from, to int) (string, error) { return Script(FormatPlain, from, to) }
-
 // Script returns the migrations after version from, up to and including version to, as one file for
 // another migration tool. If the file cannot run in a transaction, its first lines say so. It
 // leaves your session's lock_timeout as it was.
+//
+// Script(FormatPlain, 0, Latest) is the whole schema, with each object defined once, as in
+// https://github.com/outbox/outbox/blob/main/db/schema
 //
 // A [FormatPlain] script from version 0 runs as one query or in one transaction, so it cannot build
 // indexes concurrently. On an existing table, the builds block publishers for about a second per

@@ -50,7 +50,7 @@ func statements(script string) (list []string) {
 
 func TestSQL(t *testing.T) {
 	t.Parallel()
-	script, err := migrations.SQL(0, migrations.Latest)
+	script, err := migrations.Script(migrations.FormatPlain, 0, migrations.Latest)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func TestSQLStep(t *testing.T) {
 	t.Parallel()
 	script := func(t *testing.T, from, to int) string {
 		t.Helper()
-		text, err := migrations.SQL(from, to)
+		text, err := migrations.Script(migrations.FormatPlain, from, to)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -210,7 +210,7 @@ func TestSQLStep(t *testing.T) {
 	t.Run("is refused where there is none", func(t *testing.T) {
 		t.Parallel()
 		for _, step := range [][2]int{{-1, 3}, {3, 3}, {4, 3}, {migrations.Latest, migrations.Latest}, {3, migrations.Latest + 1}} {
-			if text, err := migrations.SQL(step[0], step[1]); err == nil {
+			if text, err := migrations.Script(migrations.FormatPlain, step[0], step[1]); err == nil {
 				t.Errorf("%v: %s", step, text)
 			}
 		}
@@ -228,7 +228,7 @@ func TestScriptWarnsOfDeadlocks(t *testing.T) {
 		{27, 28, false},
 		{22, 23, true}, // This step commits each statement.
 	} {
-		script, err := migrations.SQL(tt.from, tt.to)
+		script, err := migrations.Script(migrations.FormatPlain, tt.from, tt.to)
 		if err != nil {
 			t.Fatal(err)
 		}

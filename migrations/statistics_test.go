@@ -79,7 +79,7 @@ func keptFiles(t *testing.T, db *pgtest.DB, before []string) []string {
 
 func TestUpgradeDropsStatisticsOfData(t *testing.T) {
 	t.Parallel()
-	script, err := migrations.SQL(withStatistics, migrations.Latest)
+	script, err := migrations.Script(migrations.FormatPlain, withStatistics, migrations.Latest)
 	if err != nil {
 		t.Fatal(err)
 	}

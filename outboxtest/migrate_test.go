@@ -57,7 +57,7 @@ func migrationsOf(scripts ...string) func(context.Context, string) error {
 func TestNewShowsTheErrorOfTheMigrations(t *testing.T) {
 	t.Parallel()
 	const typo = "ALTER TABLE invoicez ADD note TEXT"
-	older, err := migrations.SQL(0, migrations.Latest-1)
+	older, err := migrations.Script(migrations.FormatPlain, 0, migrations.Latest-1)
 	if err != nil {
 		t.Fatal(err)
 	}

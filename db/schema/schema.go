@@ -1,5 +1,5 @@
 // Package schema holds the current schema as SQL, with one file for each topic. Begin with
-// 01_overview.sql. The package is internal to this module: to get the SQL, call migrations.SQL.
+// 01_overview.sql. The package is internal to this module: `outbox migrate sql` prints the SQL.
 package schema
 
 import "embed"
