@@ -14,8 +14,10 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/values"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/delivery"
 	"github.com/outbox/outbox/internal/operate/transaction"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -66,8 +68,8 @@ type ArchiveOptions struct {
 // only the events that have a copy in the audit table. The function may modify ids. Archive ignores
 // any returned id that it did not offer.
 //
-// It runs inside the deleting transaction tx, while the events are locked. Like a [CopyFunc], it
-// may take as long as it needs.
+// It runs inside the deleting transaction tx, while the events are locked. Like a
+// [CopyFunc], it may take as long as it needs.
 type AllowFunc func(ctx context.Context, tx pgx.Tx, ids []int64) ([]int64, error)
 
 // Archived is the result of [Archive].
@@ -140,7 +142,7 @@ var ErrArchiving = errors.New("another archive is running")
 // events are all too recent. Old events that must be kept do not stop it. Finally it deletes
 // the history of subscriptions that no remaining event depends on.
 func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, err error) {
-	defer wrapError(&err, "archive")
+	defer errtext.Wrap(&err, "archive")
 	o, err = o.withDefaults()
 	if err != nil {
 		return archived, err
@@ -286,7 +288,7 @@ func archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveO
 	}
 
 	if o.Copy != nil {
-		if err := copyEvents(ctx, tx, o.Copy, allowed); err != nil {
+		if err := actions.CopyEvents(ctx, tx, o.Copy, allowed); err != nil {
 			return result, err
 		}
 	}

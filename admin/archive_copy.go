@@ -15,8 +15,20 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// CopyLines returns a [CopyFunc] that writes each event to w as one line of JSON. A line contains
-// every column of the event's row, and its rows in events.outbox_owed. Times are in UTC.
+// CopyFunc saves events before [Discard] or [Archive] deletes them. [CopyTable] and [CopyLines]
+// are ready-made implementations.
+//
+// It runs inside the deleting transaction tx, while the events are locked. If it returns an error,
+// the batch is not deleted. Writes through tx are committed together with the deletion. Copies
+// written anywhere else must be durable before the function returns. Such copies remain if the
+// deletion is rolled back, so an event can be copied twice.
+//
+// It may take as long as it needs, because the transaction's idle timeout is lifted meanwhile. But
+// an open transaction delays VACUUM, pg_repack and the pausing of a connection pooler.
+type CopyFunc func(ctx context.Context, tx pgx.Tx, ids []int64) error
+
+// CopyLines returns a [CopyFunc] that writes each event to w as one line of JSON. A line
+// contains every column of the event's row, and its rows in events.outbox_owed. Times are in UTC.
 func CopyLines(w io.Writer) CopyFunc {
 	return func(ctx context.Context, tx pgx.Tx, ids []int64) error {
 		return archivefile.WriteLines(ctx, w, tx, ids)
@@ -26,8 +38,8 @@ func CopyLines(w io.Writer) CopyFunc {
 // Discarded names the table that the schema provides for discarded events. Pass it to [CopyTable].
 var Discarded = pgx.Identifier{"events", "outbox_discarded"}
 
-// CopyTable returns a [CopyFunc] that copies events to a table in the same database, atomically
-// with their deletion.
+// CopyTable returns a [CopyFunc] that copies events to a table in the same database,
+// atomically with their deletion.
 //
 // If the table does not exist, it is created with the columns id, event (JSON, as in [CopyLines]),
 // kept_at and kept_by. jsonb_populate_record(NULL::events.outbox, event) turns a copy back into a

@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/fixture"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/operate/archivefile"
 )
@@ -35,7 +36,7 @@ func discardToFile(t *testing.T, db *pgtest.DB, path string, ids ...int64) error
 			t.Error(err)
 		}
 	}()
-	_, err = admin.Discard(t.Context(), db.Pool, wholeEvents(ids...), file.Copy, admin.Order{})
+	_, err = admin.Discard(t.Context(), db.Pool, fixture.WholeEvents(ids...), file.Copy, admin.Order{})
 	return err
 }
 
@@ -78,7 +79,7 @@ func TestFile(t *testing.T) {
 			db := pgtest.Database(t)
 			addDead := func(n int) (ids []int64) {
 				for range n {
-					ids = append(ids, addEvent(t, db, 1, isDead))
+					ids = append(ids, fixture.AddEvent(t, db, 1, fixture.IsDead))
 				}
 				return ids
 			}
@@ -166,7 +167,7 @@ func TestFile(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				_, err = admin.Discard(t.Context(), db.Pool, wholeEvents(ids...), func(ctx context.Context, tx pgx.Tx, ids []int64) error {
+				_, err = admin.Discard(t.Context(), db.Pool, fixture.WholeEvents(ids...), func(ctx context.Context, tx pgx.Tx, ids []int64) error {
 					return file.Copy(ctx, tx, append(ids, 4711_4711))
 				}, admin.Order{})
 				if err == nil {
@@ -217,11 +218,11 @@ func TestFile(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			id := addEvent(t, db, 1, isDead)
+			id := fixture.AddEvent(t, db, 1, fixture.IsDead)
 			if err := take(path); err != nil {
 				t.Fatal(err)
 			}
-			n, err := admin.Discard(t.Context(), db.Pool, wholeEvents(id), file.Copy, admin.Order{})
+			n, err := admin.Discard(t.Context(), db.Pool, fixture.WholeEvents(id), file.Copy, admin.Order{})
 			if n != 0 {
 				t.Errorf("%s: discarded %d events, want 0: their copy is not at its path", name, n)
 			}
@@ -339,7 +340,7 @@ func TestFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		db := pgtest.Database(t)
-		id := addEvent(t, db, 1, isDead)
+		id := fixture.AddEvent(t, db, 1, fixture.IsDead)
 		if err := discardToFile(t, db, path, id); err != nil {
 			t.Fatal(err)
 		}
@@ -353,7 +354,7 @@ func TestFile(t *testing.T) {
 func TestCopyTableBehindATransactionPooler(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	id := publish(t, db, "Placed", uuid.New())
+	id := fixture.Publish(t, db, "Placed", uuid.New())
 	conn := db.At(db.Pooled(t)).Connect(t)
 	save := admin.CopyTable(admin.Discarded)
 	for range 3 {

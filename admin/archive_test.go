@@ -14,14 +14,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/fixture"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-)
-
-// Publication times on either side of the default retention of 30 days, for addEvent.
-const (
-	isOld    = "published_at = now() - interval '31 days'"
-	isRecent = "published_at = now() - interval '29 days'"
 )
 
 // startPausedArchive adds four expired events and starts an archive run. It returns when the run
@@ -29,7 +24,7 @@ const (
 func startPausedArchive(t *testing.T, db *pgtest.DB) (stop func() (admin.Archived, error)) {
 	t.Helper()
 	for i := range 4 {
-		addEvent(t, db, byte(i), isOld)
+		fixture.AddEvent(t, db, byte(i), fixture.IsOld)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var n admin.Archived
@@ -40,7 +35,7 @@ func startPausedArchive(t *testing.T, db *pgtest.DB) (stop func() (admin.Archive
 		ended <- err
 	}()
 	pgtest.Eventually(t, func() error {
-		if left := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); left != 3 {
+		if left := fixture.QueryValue[int](t, db, "SELECT count(*) FROM events.outbox"); left != 3 {
 			return fmt.Errorf("%d events are left", left)
 		}
 		return nil
@@ -58,13 +53,13 @@ func TestArchive(t *testing.T) {
 	t.Run("deletes exactly the expired events among any mix of states", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		states := []string{isOld, isRecent, isPending, isRetrying, isDead}
+		states := []string{fixture.IsOld, fixture.IsRecent, fixture.IsPending, fixture.IsRetrying, fixture.IsDead}
 		rapid.Check(t, func(rt *rapid.T) {
-			exec(t, db, "TRUNCATE events.outbox CASCADE")
+			fixture.Exec(t, db, "TRUNCATE events.outbox CASCADE")
 			old := 0
 			// Use fewer than ten batches, so that the scan cannot stop early.
 			for i, which := range rapid.SliceOfN(rapid.IntRange(0, len(states)-1), 1, 27).Draw(rt, "states") {
-				addEvent(t, db, byte(i), states[which])
+				fixture.AddEvent(t, db, byte(i), states[which])
 				if which == 0 {
 					old++
 				}
@@ -74,15 +69,15 @@ func TestArchive(t *testing.T) {
 			if n, err := admin.Archive(t.Context(), db.Pool, o); err != nil || n.Events != int64(old) {
 				rt.Fatalf("dry run: %v (%v), want %d", n, err, old)
 			}
-			before := queryValue[int](t, db, "SELECT count(*) FROM events.outbox")
+			before := fixture.QueryValue[int](t, db, "SELECT count(*) FROM events.outbox")
 			o.DryRun = false
 			if n, err := admin.Archive(t.Context(), db.Pool, o); err != nil || n.Events != int64(old) {
 				rt.Fatalf("archived %v (%v), want %d", n, err, old)
 			}
-			if left := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); left != before-old {
+			if left := fixture.QueryValue[int](t, db, "SELECT count(*) FROM events.outbox"); left != before-old {
 				rt.Fatalf("%d are left, want %d", left, before-old)
 			}
-			if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at < now() - interval '30 days'"); n != 0 {
+			if n := fixture.QueryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at < now() - interval '30 days'"); n != 0 {
 				rt.Fatalf("%d old ones are left", n)
 			}
 		})
@@ -92,7 +87,7 @@ func TestArchive(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		series := func(n int, state string) {
-			exec(t, db, fmt.Sprintf(`WITH new AS (INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at, next_retry_at)
+			fixture.Exec(t, db, fmt.Sprintf(`WITH new AS (INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at, next_retry_at)
 				SELECT 'order', gen_random_uuid(), 'Placed', '{}', %s FROM generate_series(1, %d) RETURNING id) SELECT count(*) FROM new`, state, n))
 		}
 		series(200, "NULL, 'infinity'")
@@ -104,7 +99,7 @@ func TestArchive(t *testing.T) {
 		if err != nil || n.Events != 50 || n.StoppedAt == nil || *n.StoppedAt != 350 {
 			t.Errorf("archived %v (%v), want 50 up to 350", n, err)
 		}
-		exec(t, db, "TRUNCATE events.outbox CASCADE")
+		fixture.Exec(t, db, "TRUNCATE events.outbox CASCADE")
 		series(200, "'infinity', NULL") // An infinite published_at is neither old nor recent.
 		series(1, "now() - interval '31 days', NULL")
 		n, err = admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 10, Pause: -1})
@@ -118,7 +113,7 @@ func TestArchive(t *testing.T) {
 		db := pgtest.Database(t)
 		stop := startPausedArchive(t, db)
 		pgtest.Eventually(t, func() error {
-			if !queryValue[bool](t, db, `SELECT EXISTS (SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
+			if !fixture.QueryValue[bool](t, db, `SELECT EXISTS (SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 				WHERE l.locktype = 'advisory' AND l.classid::bigint = $1 AND a.backend_xmin IS NULL AND a.datname = current_database())`, int64(pgnames.ArchiveLock)) {
 				return errors.New("the archive does not hold its lock, or still holds a snapshot")
 			}
@@ -140,7 +135,7 @@ func TestArchive(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for i := range 3 {
-			addEvent(t, db, byte(i), isOld)
+			fixture.AddEvent(t, db, byte(i), fixture.IsOld)
 		}
 		conn := db.Connect(t)
 		if _, err := conn.Exec(t.Context(), "SET idle_in_transaction_session_timeout = 500"); err != nil {
@@ -155,8 +150,8 @@ func TestArchive(t *testing.T) {
 	t.Run("leaves locked events for the next run", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		locked := addEvent(t, db, 1, isOld)
-		addEvent(t, db, 2, isOld)
+		locked := fixture.AddEvent(t, db, 1, fixture.IsOld)
+		fixture.AddEvent(t, db, 2, fixture.IsOld)
 		tx, err := db.Connect(t).Begin(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -179,7 +174,7 @@ func TestArchive(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		for i := range 7 {
-			addEvent(t, db, byte(i), isOld)
+			fixture.AddEvent(t, db, byte(i), fixture.IsOld)
 		}
 		var kept bytes.Buffer
 		lines := admin.CopyLines(&kept)
@@ -197,7 +192,7 @@ func TestArchive(t *testing.T) {
 		if n := strings.Count(kept.String(), "\n"); n != 3 {
 			t.Errorf("%d lines", n)
 		}
-		if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); n != 4 {
+		if n := fixture.QueryValue[int](t, db, "SELECT count(*) FROM events.outbox"); n != 4 {
 			t.Errorf("%d are left, want 4", n)
 		}
 	})
@@ -218,18 +213,18 @@ func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
 		refused         int64
 	}{
 		"pending":               {published: "NULL"},
-		"dead":                  {published: "NULL", then: "UPDATE events.outbox SET " + isDead},
-		"owed":                  {published: longAgo, then: fmt.Sprintf(owed, false, owedWaiting, staying)},
-		"owed behind a retry":   {published: longAgo, then: fmt.Sprintf(owed, true, owedRetrying, 1)},
-		"dead for a subscriber": {published: longAgo, then: fmt.Sprintf(owed, false, owedDead, staying)},
+		"dead":                  {published: "NULL", then: "UPDATE events.outbox SET " + fixture.IsDead},
+		"owed":                  {published: longAgo, then: fmt.Sprintf(owed, false, fixture.OwedWaiting, staying)},
+		"owed behind a retry":   {published: longAgo, then: fmt.Sprintf(owed, true, fixture.OwedRetrying, 1)},
+		"dead for a subscriber": {published: longAgo, then: fmt.Sprintf(owed, false, fixture.OwedDead, staying)},
 		"published late":        {published: "now()"},
 		"refused by Allow":      {published: longAgo, refused: staying},
 	} {
 		t.Run(name, func(t *testing.T) {
-			exec(t, db, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
-			exec(t, db, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at)
+			fixture.Exec(t, db, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
+			fixture.Exec(t, db, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at)
 				SELECT 'order', md5('one')::uuid, 'Placed', '{}', %s, %s FROM generate_series(1, %d); %s`, longAgo, c.published, staying, c.then))
-			last := addEvent(t, db, 1, isOld)
+			last := fixture.AddEvent(t, db, 1, fixture.IsOld)
 			o := admin.ArchiveOptions{BatchSize: 2, Pause: -1}
 			if c.refused > 0 {
 				o.Allow = func(_ context.Context, _ pgx.Tx, ids []int64) ([]int64, error) {
@@ -242,7 +237,7 @@ func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
 					t.Errorf("dry run %t: %+v (%v), want the last event", o.DryRun, n, err)
 				}
 			}
-			if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE id < $1", last); n != staying {
+			if n := fixture.QueryValue[int](t, db, "SELECT count(*) FROM events.outbox WHERE id < $1", last); n != staying {
 				t.Errorf("%d events stay, want %d", n, staying)
 			}
 		})
@@ -259,7 +254,7 @@ func TestArchiveIgnoresIDsThatWereNotOffered(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			db := databaseWithEvents(t, isOld, isOld, isRecent)
+			db := fixture.DatabaseWithEvents(t, fixture.IsOld, fixture.IsOld, fixture.IsRecent)
 			var copied []int64
 			o := admin.ArchiveOptions{
 				Allow: func(_ context.Context, _ pgx.Tx, ids []int64) ([]int64, error) { return allow(ids), nil },
@@ -274,7 +269,7 @@ func TestArchiveIgnoresIDsThatWereNotOffered(t *testing.T) {
 					t.Errorf("dry run %t: %+v (%v), want 1 deleted and 1 withheld", o.DryRun, n, err)
 				}
 			}
-			left := queryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox")
+			left := fixture.QueryValue[[]int64](t, db, "SELECT array_agg(id ORDER BY id) FROM events.outbox")
 			if !slices.Equal(copied, []int64{1}) || !slices.Equal(left, []int64{2, 3}) {
 				t.Errorf("copied %v and left %v, want [1] and [2 3]", copied, left)
 			}

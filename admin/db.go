@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -22,10 +21,3 @@ type DB interface {
 // ErrCommitUnknown means that the server's response to COMMIT was lost, so the transaction may or
 // may not have been committed. Test for it with errors.Is.
 var ErrCommitUnknown = transaction.ErrCommitUnknown
-
-// wrapError prefixes a non-nil *err with the name of the operation. It is meant to be deferred.
-func wrapError(err *error, operation string) {
-	if *err != nil {
-		*err = fmt.Errorf("%s: %w", operation, *err)
-	}
-}

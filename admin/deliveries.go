@@ -1,6 +1,12 @@
 package admin
 
-import "github.com/outbox/outbox/internal/operate/states"
+import (
+	"context"
+
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/states"
+)
 
 // State is the state of a delivery, as a string such as "dead". A [Filter] selects by it.
 type State = states.State
@@ -32,21 +38,86 @@ const (
 	InWithdrawal = states.InWithdrawal
 )
 
-// Part identifies one delivery. [Retry] and [Discard] act on parts, because an event can fail for
-// one subscriber and succeed for the others. It has two fields:
+// Part identifies one delivery. [Retry] and [Discard] act on parts, because an
+// event can fail for one subscriber and succeed for the others. It has two fields:
 //
 //   - Event (int64) is the id of the event.
 //   - Subscriber (string) is the name of the subscriber. It is empty if the part stands for the
 //     whole event, or if the event's type has no subscriber.
 type Part = states.Part
 
-// Number is a count that may be a lower bound, because counting stops at a limit. It has two
+// Filter selects events. An event must match every field that is set. The zero value selects all
+// events that have an outstanding delivery. It has these fields:
+//
+//   - State ([State]) defaults to [Unpublished].
+//   - AggregateType (string) selects the events of one type of aggregate, such as "order".
+//   - AggregateID (uuid.NullUUID) selects the events of one aggregate. Without AggregateType, it
+//     matches aggregates of any type.
+//   - EventType (string) selects the events of one type, such as "OrderPaid".
+//   - Subscriber (string) selects the events that this subscriber has not received.
+//   - ErrorContains (string) selects the events whose last error contains this text, ignoring case.
+//   - OlderThan and NewerThan (time.Duration) select the events that occurred more, or less, than
+//     this long ago.
+//   - IncludeWithdrawn (bool) makes [Find] return withdrawn deliveries too.
+//
+// Its method SetAggregate sets AggregateType and AggregateID from a text such as "order/17", and
+// Aggregate returns that text. MatchesAggregate tests an aggregate against the filter. Validate
+// returns an error that lists every invalid field. String describes the filter in words, without an
+// aggregate's key, which suits the field About of an [Order].
+type Filter = inspect.Filter
+
+// Find returns all deliveries that match f, sorted by event id. Pass them to [Retry] or [Discard].
+// It leaves out withdrawn deliveries, unless f has IncludeWithdrawn or the state [InWithdrawal].
+//
+// Find reads a large result in several transactions. All parts of one event come from the same
+// transaction.
+func Find(ctx context.Context, db DB, f Filter) ([]Part, error) {
+	return inspect.Find(ctx, db, f)
+}
+
+// Order is the caller's input to the audit record of an action. The zero value is valid. It has two
 // fields:
 //
-//   - N (int64) is the number of items that were counted.
-//   - AtLeast (bool) is true if counting stopped at the limit, so that the real number may be
-//     higher.
+//   - By (string) names the operator, such as "ana@example.com". Defaults to the database role.
+//   - About (string) says how the events were chosen, such as "error contains 503".
+type Order = actions.Order
+
+// Retried is the result of [Retry]. It has these fields:
 //
-// Its method String formats it, such as "1,284", or "10,000+" for a lower bound. Of("event") adds a
-// noun, as in "1 event" or "10,000+ events".
-type Number = states.Number
+//   - Action (uuid.UUID) is the id of the audit record in events.outbox_action.
+//   - Parts (int) counts the deliveries that will be attempted again.
+//   - Unserved (int) counts those of Parts whose subscriber is missing, or has dropped the event's
+//     type. They wait for a version that has the subscription.
+//   - Unclaimed (int) counts the events that were not retried, because their type has no
+//     subscriber. A worker that subscribes to the type delivers them when it becomes active.
+//   - Overtaken (map[int64]int64) holds the events that will arrive out of order. It maps an
+//     event's id to the number of later events of the same aggregate that the subscriber has
+//     already received. Only the next 100 events are examined.
+//   - Waiting (map[int64]int64) holds the events that are still blocked by an earlier event of
+//     their aggregate. It maps an event's id to the id of the blocking event.
+type Retried = actions.Retried
+
+// Retry makes dead letters and retrying deliveries due immediately, in id order within each
+// aggregate, and skips deliveries in any other state. Use [Find] to get the parts. The workers
+// deliver asynchronously. A retry does not end a pause that a receiver has requested.
+//
+// A dead letter gets one attempt, and is dead again if that fails. Meanwhile it blocks the later
+// events of its aggregate.
+//
+// Retry commits in batches. Even after an error, the result counts the batches that were committed.
+func Retry(ctx context.Context, db DB, parts []Part, o Order) (Retried, error) {
+	return actions.Retry(ctx, db, parts, o)
+}
+
+// Discard copies dead letters with save, and then deletes them. It skips deliveries that are no
+// longer dead letters. Use [Find] to get the parts. save must not be nil.
+//
+// If a dead letter belongs to one of several subscribers, only that subscriber's delivery is
+// deleted. The whole event is copied, but it stays in the outbox. An event also stays while a named
+// group has yet to receive it.
+//
+// Discard commits in batches. Even after an error, it returns the number of parts that were
+// deleted.
+func Discard(ctx context.Context, db DB, parts []Part, save CopyFunc, o Order) (discarded int, err error) {
+	return actions.Discard(ctx, db, parts, save, o)
+}

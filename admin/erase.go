@@ -9,8 +9,10 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/aggregate"
 	"github.com/outbox/outbox/internal/operate/erase"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/publish/validate"
 )
@@ -71,17 +73,20 @@ var ErrDataRemains = errors.New("data may remain")
 // can be slow, because it reads all refused messages, the whole audit table and every table of
 // copies. After an error, call it again.
 func Erase(ctx context.Context, db DB, name string, o EraseOptions) (e Erasure, err error) {
-	defer wrapError(&err, "erase")
+	defer errtext.Wrap(&err, "erase")
 	if err := validate.Text(name); err != nil || aggregate.ParseName(name) == nil {
 		return e, fmt.Errorf("%q %w", name, cmp.Or(err, aggregate.ErrInvalidName))
 	}
 
 	action := uuid.New()
 	record := func(q *eventsdb.Queries, erased aggregate.Ref) error {
-		return Order{By: o.By, About: erased.String()}.record(ctx, q, action, VerbErase, nil)
+		return actions.RecordErasure(ctx, q, action, Order{By: o.By, About: erased.String()})
 	}
 	done, err := erase.Aggregate(ctx, db, name, o.DryRun, record)
-	e = Erasure{done.AggregateType, done.AggregateID, convertAll(done.Tables, func(t erase.Table) ErasedTable { return ErasedTable(t) })}
+	e = Erasure{AggregateType: done.AggregateType, AggregateID: done.AggregateID}
+	for _, t := range done.Tables {
+		e.Tables = append(e.Tables, ErasedTable(t))
+	}
 	return e, cmp.Or(err, e.remainingDataError())
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/fixture"
 )
 
 // Under a publication, PostgreSQL refuses to delete from a table without a replica identity.
@@ -21,10 +22,10 @@ func TestEveryTableOfOursHasAReplicaIdentity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	exec(t, db, "CREATE PUBLICATION everything FOR ALL TABLES")
-	for _, table := range queryValue[[]string](t, db, `SELECT array_agg(format('%I.%I', schemaname, tablename)) FROM pg_tables
+	fixture.Exec(t, db, "CREATE PUBLICATION everything FOR ALL TABLES")
+	for _, table := range fixture.QueryValue[[]string](t, db, `SELECT array_agg(format('%I.%I', schemaname, tablename)) FROM pg_tables
 		WHERE schemaname IN ('events', 'audit', 'public')`) {
-		exec(t, db, "DELETE FROM "+table+" WHERE false")
+		fixture.Exec(t, db, "DELETE FROM "+table+" WHERE false")
 	}
 }
 
@@ -36,9 +37,9 @@ func TestEraseOldCopiesUnderPublication(t *testing.T) {
 	seedPersonalData(t, db, "customer", "ann@shop.test")
 	role, asWorker := db.AsWorker(t)
 	for _, table := range []string{`"Mine"`, "busy", "theirs", "keyed", "unpublished", "insert_only", "strangers"} {
-		exec(t, db, fmt.Sprintf("CREATE TABLE public.%s AS TABLE events.outbox_discarded; ALTER TABLE public.%[1]s OWNER TO %s", table, role))
+		fixture.Exec(t, db, fmt.Sprintf("CREATE TABLE public.%s AS TABLE events.outbox_discarded; ALTER TABLE public.%[1]s OWNER TO %s", table, role))
 	}
-	exec(t, db, fmt.Sprintf(`ALTER TABLE public.theirs OWNER TO CURRENT_USER;
+	fixture.Exec(t, db, fmt.Sprintf(`ALTER TABLE public.theirs OWNER TO CURRENT_USER;
 		ALTER TABLE public.keyed ADD PRIMARY KEY (id);
 		UPDATE public.strangers SET event = '{}';
 		GRANT USAGE ON SCHEMA audit, public TO %s; GRANT ALL ON ALL TABLES IN SCHEMA audit, public TO %[1]s;
@@ -59,21 +60,21 @@ func TestEraseOldCopiesUnderPublication(t *testing.T) {
 		if !errors.Is(err, admin.ErrDataRemains) || !strings.Contains(err.Error(), remedy) || strings.Count(err.Error(), "ALTER") != tt.problems {
 			t.Errorf("dry run %t: %v", tt.dryRun, err)
 		}
-		altered := queryValue[string](t, db, `SELECT concat(string_agg(relname, ' ')) FROM pg_class
+		altered := fixture.QueryValue[string](t, db, `SELECT concat(string_agg(relname, ' ')) FROM pg_class
 			WHERE relnamespace = 'public'::regnamespace AND relreplident = 'f' AND pg_get_userbyid(relowner) <> current_user`)
 		if altered != tt.altered {
 			t.Errorf("dry run %t: altered %q, want %q", tt.dryRun, altered, tt.altered)
 		}
 	}
 
-	exec(t, db, remedy)
+	fixture.Exec(t, db, remedy)
 	if _, err := reader.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := admin.Erase(t.Context(), asWorker.Connect(t), "customer/ann@shop.test", admin.EraseOptions{}); err != nil {
 		t.Error(err)
 	}
-	if queryValue[bool](t, db, `SELECT EXISTS (TABLE public."Mine" UNION TABLE public.busy UNION TABLE public.theirs)`) {
+	if fixture.QueryValue[bool](t, db, `SELECT EXISTS (TABLE public."Mine" UNION TABLE public.busy UNION TABLE public.theirs)`) {
 		t.Error("copies remain")
 	}
 }

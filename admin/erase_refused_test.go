@@ -9,6 +9,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/inbox"
+	"github.com/outbox/outbox/internal/lab/testrig/fixture"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/operate/auditfill"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -32,7 +33,7 @@ func addRefusedMessage(t *testing.T, db *pgtest.DB, customer, place string) int6
 	if err != nil {
 		t.Fatal(err)
 	}
-	return queryValue[int64](t, db, "SELECT max(id) FROM events.outbox")
+	return fixture.QueryValue[int64](t, db, "SELECT max(id) FROM events.outbox")
 }
 
 // A refused message is stored under a separate aggregate. Erase must still remove it, with its
@@ -48,12 +49,12 @@ func TestEraseFindsRefusedMessages(t *testing.T) {
 	}
 	for _, customer := range []string{"ann", "bob"} {
 		archived := addRefusedMessage(t, db, customer, "first")
-		exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
+		fixture.Exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
 		discarded := addRefusedMessage(t, db, customer, "second")
-		exec(t, db, "UPDATE events.outbox SET "+isDead+" WHERE id = $1", discarded)
+		fixture.Exec(t, db, "UPDATE events.outbox SET "+fixture.IsDead+" WHERE id = $1", discarded)
 		owed := addRefusedMessage(t, db, customer, "third")
-		addOwedRow(t, db, owed, "mail", "2, 'no "+customer+"@shop.test', 'infinity'")
-		exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
+		fixture.AddOwedRow(t, db, owed, "mail", "2, 'no "+customer+"@shop.test', 'infinity'")
+		fixture.Exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
 			'mail', jsonb_build_object('since', now(), 'reason', $2 || '@shop.test', 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, owed, customer)
 		must(auditfill.Run(t.Context(), db.Pool, auditfill.Options{Pause: -1}))
 		must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{
@@ -63,7 +64,7 @@ func TestEraseFindsRefusedMessages(t *testing.T) {
 		must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: customer + "@shop.test"}))
 	}
 	// This event uses the type of refused messages for unrelated data.
-	exec(t, db, `SELECT events.publish('other', 1, 'outbox.refused', '["bob@shop.test"]')`)
+	fixture.Exec(t, db, `SELECT events.publish('other', 1, 'outbox.refused', '["bob@shop.test"]')`)
 
 	before := dumpDatabase(t, db)
 	for _, dry := range []bool{true, false} {

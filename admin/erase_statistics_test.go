@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/fixture"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
@@ -14,7 +15,7 @@ import (
 // by spaces.
 func tablesWithEmailInStats(t *testing.T, db *pgtest.DB) string {
 	t.Helper()
-	return queryValue[string](t, db, `SELECT COALESCE(string_agg(DISTINCT tablename, ' ' ORDER BY tablename), '') FROM pg_stats
+	return fixture.QueryValue[string](t, db, `SELECT COALESCE(string_agg(DISTINCT tablename, ' ' ORDER BY tablename), '') FROM pg_stats
 		WHERE schemaname <> 'pg_catalog' AND concat(histogram_bounds, most_common_vals) LIKE '%@shop.test%'`)
 }
 
@@ -29,14 +30,14 @@ func TestEraseLeavesNothingInStatistics(t *testing.T) {
 	// "mine" and "theirs" are tables of copies with statistics, as an earlier release created them.
 	// The role owns only "mine" of the two. "strangers" has similar columns, but is unrelated.
 	role, asWorker := db.AsWorker(t)
-	exec(t, db, fmt.Sprintf(`CREATE TABLE public.mine AS TABLE events.outbox_discarded;
+	fixture.Exec(t, db, fmt.Sprintf(`CREATE TABLE public.mine AS TABLE events.outbox_discarded;
 		CREATE TABLE public.theirs AS TABLE events.outbox_discarded;
 		CREATE TABLE public.strangers AS SELECT id, event -> 'payload' AS event FROM events.outbox_discarded;
 		GRANT USAGE ON SCHEMA audit, public TO %s; GRANT ALL ON ALL TABLES IN SCHEMA audit, public TO %[1]s;
 		ALTER TABLE public.mine OWNER TO %[1]s; ALTER TABLE public.strangers OWNER TO %[1]s`, role))
-	for _, table := range queryValue[[]string](t, db, `SELECT array_agg(format('%I.%I', schemaname, tablename)) FROM pg_tables
+	for _, table := range fixture.QueryValue[[]string](t, db, `SELECT array_agg(format('%I.%I', schemaname, tablename)) FROM pg_tables
 		WHERE schemaname IN ('events', 'audit', 'public')`) {
-		exec(t, db, "ANALYZE "+table)
+		fixture.Exec(t, db, "ANALYZE "+table)
 	}
 
 	const remedy = "SELECT events.outbox_drop_statistics('public.theirs')"
@@ -54,7 +55,7 @@ func TestEraseLeavesNothingInStatistics(t *testing.T) {
 		}
 	}
 
-	exec(t, db, remedy)
+	fixture.Exec(t, db, remedy)
 	if _, err := admin.Erase(t.Context(), asWorker.Connect(t), "customer/bob@shop.test", admin.EraseOptions{}); err != nil {
 		t.Error(err)
 	}

@@ -16,15 +16,10 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/internal/lab/testrig/fixture"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/operate/auditfill"
 )
-
-// publishAbout publishes an event that has key both as its aggregate key and as its data.
-func publishAbout(t *testing.T, db *pgtest.DB, aggregateType, key string) int64 {
-	t.Helper()
-	return queryValue[int64](t, db, "SELECT events.publish($1::text, $2::text, 'Changed', to_jsonb($2::text))", aggregateType, key)
-}
 
 func databaseWithAudit(t *testing.T) *pgtest.DB {
 	t.Helper()
@@ -44,14 +39,14 @@ func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string
 			t.Fatal(err)
 		}
 	}
-	next := func() int64 { return publishAbout(t, db, aggregateType, address) }
+	next := func() int64 { return fixture.PublishAbout(t, db, aggregateType, address) }
 	archived := next()
 	discarded := next()
 	owed := next()
 	pending := next()
-	exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
-	exec(t, db, "UPDATE events.outbox SET "+isDead+" WHERE id = $1", discarded)
-	addOwedRow(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
+	fixture.Exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
+	fixture.Exec(t, db, "UPDATE events.outbox SET "+fixture.IsDead+" WHERE id = $1", discarded)
+	fixture.AddOwedRow(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
 
 	must(auditfill.Run(t.Context(), db.Pool, auditfill.Options{Pause: -1}))
 	must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{
@@ -59,9 +54,9 @@ func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string
 		Copy:  admin.CopyTable(pgx.Identifier{"public", `Old "events"`}),
 	}))
 	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: "error contains " + address}))
-	exec(t, db, "INSERT INTO events.outbox_attempt VALUES ($1, 'mail', now(), 1, $2)", owed, address)
-	exec(t, db, "SELECT events.schedule($1::text || $2::text, now() + interval '1 day', $1::text, $2::text, 'Reminded')", aggregateType, address)
-	exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
+	fixture.Exec(t, db, "INSERT INTO events.outbox_attempt VALUES ($1, 'mail', now(), 1, $2)", owed, address)
+	fixture.Exec(t, db, "SELECT events.schedule($1::text || $2::text, now() + interval '1 day', $1::text, $2::text, 'Reminded')", aggregateType, address)
+	fixture.Exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
 		'mail', jsonb_build_object('since', now(), 'reason', $2::text, 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, pending, address)
 }
 
@@ -90,7 +85,7 @@ func TestEraseLeavesNoTraceInADump(t *testing.T) {
 	db := databaseWithAudit(t)
 	seedPersonalData(t, db, "customer", "ann@shop.test")
 	seedPersonalData(t, db, "customer", "bob@shop.test")
-	exec(t, db, insertStoppedGroup+`; SELECT events.publish('namesake', events.aggregate_id('customer', 'ann@shop.test'), 'Changed', '"bob@shop.test"');
+	fixture.Exec(t, db, insertStoppedGroup+`; SELECT events.publish('namesake', events.aggregate_id('customer', 'ann@shop.test'), 'Changed', '"bob@shop.test"');
 		INSERT INTO events.outbox_minute VALUES (now(), gen_random_uuid(), '{"away": {"older release": {"reason": "ann@shop.test"}}}');
 		CREATE TABLE public.strangers AS SELECT 1::bigint AS id, jsonb_build_object('id', 1, 'by', 'bob@shop.test',
 			'aggregate_type', 'customer', 'aggregate_id', events.aggregate_id('customer', 'ann@shop.test')) AS event`)
@@ -126,7 +121,7 @@ func TestEraseLeavesNoTraceInADump(t *testing.T) {
 	if err != nil || e.Rows() != 0 {
 		t.Errorf("again: %+v, %v", e, err)
 	}
-	if !queryValue[bool](t, db, `SELECT array_agg(operator || ' ' || about) = ARRAY['eve customer/' ||
+	if !fixture.QueryValue[bool](t, db, `SELECT array_agg(operator || ' ' || about) = ARRAY['eve customer/' ||
  events.aggregate_id('customer', 'ann@shop.test')]
 		FROM events.outbox_action WHERE verb = 'erase'`) {
 		t.Error("the record is wrong")
@@ -138,7 +133,7 @@ func TestEraseNamesTheTablesThatKeepData(t *testing.T) {
 	db := databaseWithAudit(t)
 	seedPersonalData(t, db, "customer", "ann")
 	role, asWorker := db.AsWorker(t)
-	exec(t, db, fmt.Sprintf(`GRANT USAGE ON SCHEMA audit, public TO %s; GRANT SELECT ON audit.events TO %[1]s;
+	fixture.Exec(t, db, fmt.Sprintf(`GRANT USAGE ON SCHEMA audit, public TO %s; GRANT SELECT ON audit.events TO %[1]s;
 		CREATE TABLE public.ruled AS TABLE events.outbox_discarded; CREATE RULE stay AS ON DELETE TO public.ruled DO INSTEAD NOTHING;
 		CREATE TABLE public.hidden AS TABLE events.outbox_discarded; ALTER TABLE public.hidden ENABLE ROW LEVEL SECURITY;
 		ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY whole ON events.outbox TO %[1]s USING (true);
@@ -155,7 +150,7 @@ func TestEraseNamesTheTablesThatKeepData(t *testing.T) {
 		!slices.Equal(kept, []string{"audit.events", `public.Old "events"`, "public.hidden", "public.ruled"}) {
 		t.Errorf("%q, %v", kept, err)
 	}
-	if queryValue[bool](t, db, "SELECT EXISTS (SELECT FROM events.outbox UNION SELECT FROM events.outbox_discarded)") {
+	if fixture.QueryValue[bool](t, db, "SELECT EXISTS (SELECT FROM events.outbox UNION SELECT FROM events.outbox_discarded)") {
 		t.Error("the other tables were not erased")
 	}
 }
@@ -179,14 +174,14 @@ func TestEraseWaitsForWriters(t *testing.T) {
 			return err
 		},
 		"the first discard to a table": func(ctx context.Context, tx pgx.Tx) error {
-			dead := []admin.Part{{queryValue[int64](t, db, "SELECT outbox_id FROM events.outbox_owed"), "mail"}}
+			dead := []admin.Part{{Event: fixture.QueryValue[int64](t, db, "SELECT outbox_id FROM events.outbox_owed"), Subscriber: "mail"}}
 			_, err := admin.Discard(ctx, tx, dead, admin.CopyTable(pgx.Identifier{"public", "fresh"}), admin.Order{})
 			return err
 		},
 	} {
-		addOwedRow(t, db, publishAbout(t, db, "customer", "42"), "mail", owedDead)
-		exec(t, db, "UPDATE events.outbox SET "+isRetrying+" WHERE id = $1", publishAbout(t, db, "customer", "42"))
-		exec(t, db, "SELECT events.schedule('k', now(), 'customer', 42, 'Reminded')")
+		fixture.AddOwedRow(t, db, fixture.PublishAbout(t, db, "customer", "42"), "mail", fixture.OwedDead)
+		fixture.Exec(t, db, "UPDATE events.outbox SET "+fixture.IsRetrying+" WHERE id = $1", fixture.PublishAbout(t, db, "customer", "42"))
+		fixture.Exec(t, db, "SELECT events.schedule('k', now(), 'customer', 42, 'Reminded')")
 
 		erased := make(chan error, 1)
 		err := pgx.BeginFunc(t.Context(), db.Connect(t), func(tx pgx.Tx) error {
@@ -198,7 +193,7 @@ func TestEraseWaitsForWriters(t *testing.T) {
 				erased <- err
 			}()
 			pgtest.Eventually(t, func() error {
-				if len(erased) == 0 && !queryValue[bool](t, db, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')") {
+				if len(erased) == 0 && !fixture.QueryValue[bool](t, db, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')") {
 					return errors.New("the erasure does not wait")
 				}
 				return nil
@@ -222,16 +217,16 @@ func TestEraseWaitsForWriters(t *testing.T) {
 func TestEraseNeedsOneAggregate(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	publishAbout(t, db, "a", "b/c")
-	publishAbout(t, db, "a/b", "c")
-	publishAbout(t, db, "a", "b/d")
+	fixture.PublishAbout(t, db, "a", "b/c")
+	fixture.PublishAbout(t, db, "a/b", "c")
+	fixture.PublishAbout(t, db, "a", "b/d")
 	for _, name := range []string{"", "a", "a/", "/c", "a/\x00", "a/b/c"} {
 		if e, err := admin.Erase(t.Context(), db.Pool, name, admin.EraseOptions{}); err == nil {
 			t.Errorf("%q: %+v", name, e)
 		}
 	}
 	e, err := admin.Erase(t.Context(), db.Pool, "a/b/d", admin.EraseOptions{})
-	if err != nil || queryValue[int](t, db, "SELECT count(*) FROM events.outbox") != 2 {
+	if err != nil || fixture.QueryValue[int](t, db, "SELECT count(*) FROM events.outbox") != 2 {
 		t.Errorf("got %+v, error %v", e, err)
 	}
 }
@@ -245,17 +240,17 @@ func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
 		id     = "018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091"
 		digits = "018f6b1e7c5d7e2a8a3b4c5d6e7f8091"
 	)
-	publishAbout(t, db, "customer", id)
+	fixture.PublishAbout(t, db, "customer", id)
 	e, err := admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{DryRun: true})
 	if err != nil || e.Rows() != 1 {
 		t.Errorf("the UUID alone: %+v, %v", e, err)
 	}
-	publishAbout(t, db, "customer", digits)
+	fixture.PublishAbout(t, db, "customer", digits)
 	_, err = admin.Erase(t.Context(), db.Pool, "customer/"+digits, admin.EraseOptions{})
 	if err == nil || !strings.Contains(err.Error(), "customer/"+id) {
 		t.Errorf("the UUID and the key: %v", err)
 	}
-	if n := queryValue[int](t, db, "SELECT count(*) FROM events.outbox"); n != 2 {
+	if n := fixture.QueryValue[int](t, db, "SELECT count(*) FROM events.outbox"); n != 2 {
 		t.Errorf("%d events are left, want both", n)
 	}
 }
@@ -265,8 +260,8 @@ func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
 func TestSkippedDeleteWarnsOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	exec(t, db, insertStoppedGroup+"; SELECT events.publish('customer', n, 'Changed') FROM generate_series(1, 4) n")
-	dead := addEvent(t, db, 1, isDead)
+	fixture.Exec(t, db, insertStoppedGroup+"; SELECT events.publish('customer', n, 'Changed') FROM generate_series(1, 4) n")
+	dead := fixture.AddEvent(t, db, 1, fixture.IsDead)
 	warnings := 0
 	config := db.Pool.Config().ConnConfig
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/fixture"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -18,7 +19,7 @@ import (
 func TestOnlyCallbacksMayIdle(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	exec(t, db, `CREATE TABLE limits (value text);
+	fixture.Exec(t, db, `CREATE TABLE limits (value text);
 		CREATE FUNCTION note_limit() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
 			INSERT INTO public.limits VALUES (current_setting('idle_in_transaction_session_timeout')); RETURN NULL; END$$;
 		CREATE TRIGGER note_limit AFTER DELETE ON events.outbox FOR EACH ROW EXECUTE FUNCTION note_limit()`)
@@ -30,7 +31,7 @@ func TestOnlyCallbacksMayIdle(t *testing.T) {
 	allow := func(ctx context.Context, tx pgx.Tx, ids []int64) ([]int64, error) { return ids, note(ctx, tx, ids) }
 	check := func(name string, want ...string) {
 		t.Helper()
-		got := queryValue[[]string](t, db, "WITH gone AS (DELETE FROM limits RETURNING value) SELECT array_agg(value) FROM gone")
+		got := fixture.QueryValue[[]string](t, db, "WITH gone AS (DELETE FROM limits RETURNING value) SELECT array_agg(value) FROM gone")
 		if !slices.Equal(got, want) {
 			t.Errorf("%s had the limits %q, want %q", name, got, want)
 		}
@@ -43,14 +44,14 @@ func TestOnlyCallbacksMayIdle(t *testing.T) {
 	}
 	options := admin.ArchiveOptions{Allow: allow, Copy: note}
 
-	addEvent(t, db, 1, isOld)
+	fixture.AddEvent(t, db, 1, fixture.IsOld)
 	must(admin.Archive(t.Context(), db.Pool, options))
 	check("Archive", "0", "0", "8s")
 
-	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: addEvent(t, db, 1, isDead)}}, note, admin.Order{}))
+	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: fixture.AddEvent(t, db, 1, fixture.IsDead)}}, note, admin.Order{}))
 	check("Discard", "0", "8s")
 
-	addEvent(t, db, 1, isOld)
+	fixture.AddEvent(t, db, 1, fixture.IsOld)
 	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		must(tx.Exec(t.Context(), "SET LOCAL idle_in_transaction_session_timeout = '1h'"))
 		_, err := admin.Archive(t.Context(), tx, options)

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 // replayHistory inserts $1 published events of 1,000 aggregates.
@@ -74,7 +74,7 @@ func timeReplay(b *testing.B, pool *pgxpool.Pool, history int, handler outbox.Ha
 		must(b, err)
 	}
 	drain() // registers the subscriber
-	replayed, err := admin.Replay(ctx, pool, "bench/replayed", admin.ReplayOptions{Since: time.Unix(0, 0)})
+	replayed, err := actions.Replay(ctx, pool, "bench/replayed", actions.ReplayOptions{Since: time.Unix(0, 0)})
 	must(b, err)
 
 	began := time.Now()

@@ -20,7 +20,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // Definition is an event type that a service defines. *outbox.Definition implements it.
@@ -41,7 +41,7 @@ type Document struct {
 	Channels    map[string]*channel `json:"channels"` // keyed by the escaped aggregate type
 
 	skipped []string // the parts that [Parse] did not understand
-	unseen  []admin.UnseenType
+	unseen  []status.UnseenType
 }
 
 // channel holds the messages of one aggregate type.
@@ -163,9 +163,9 @@ func Merge(documents ...*Document) *Document {
 	return merged
 }
 
-// AddSeen adds the result of [admin.Catalogue] to the document: the observed publishers and
+// AddSeen adds the result of [status.Catalogue] to the document: the observed publishers and
 // subscribers, and the event types that were seen but have no definition.
-func (d *Document) AddSeen(types []admin.EventType) {
+func (d *Document) AddSeen(types []status.EventType) {
 	for _, t := range types {
 		for _, aggregateType := range t.AggregateTypes {
 			for _, version := range t.Versions {
@@ -176,9 +176,9 @@ func (d *Document) AddSeen(types []admin.EventType) {
 	}
 }
 
-// AddUnseen adds the result of [admin.UnseenTypes] to the warnings of [Document.Markdown]. It does
+// AddUnseen adds the result of [status.UnseenTypes] to the warnings of [Document.Markdown]. It does
 // not change the document's JSON.
-func (d *Document) AddUnseen(types []admin.UnseenType) { d.unseen = append(d.unseen, types...) }
+func (d *Document) AddUnseen(types []status.UnseenType) { d.unseen = append(d.unseen, types...) }
 
 // event groups all versions of one event type of one aggregate type.
 type event struct {

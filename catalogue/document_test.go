@@ -13,8 +13,8 @@ import (
 	"unicode"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/installed"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files in testdata")
@@ -28,7 +28,7 @@ func mergedCatalogue(t *testing.T) *Document {
 		t.Fatal(err)
 	}
 	d := Merge(describe(t, lifted, outbox.Define[everything]("Every|thing\n<b>", "a/b #1?"), outbox.Define[tree]("TreeGrown", "tree")), billing)
-	d.AddSeen([]admin.EventType{
+	d.AddSeen([]status.EventType{
 		{Name: "OrderPlaced", AggregateTypes: []string{"order"}, Versions: []int{3, 2, 0}, Publishers: []string{"shop"}, Subscribers: []string{"ledger", "receipts"}},
 		{Name: "OrderPlased", AggregateTypes: []string{"order"}, Versions: []int{1}, Publishers: []string{"shop"}},
 		{Name: "Counted", AggregateTypes: []string{"100%"}, Versions: []int{1}, Subscribers: []string{"*"}},
@@ -77,7 +77,7 @@ func TestAsyncAPI(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = os.Remove(file) })
 	onlySeen := describe(t)
-	onlySeen.AddSeen([]admin.EventType{{Name: "OrderPlaced", AggregateTypes: []string{"order"}, Versions: []int{1}}})
+	onlySeen.AddSeen([]status.EventType{{Name: "OrderPlaced", AggregateTypes: []string{"order"}, Versions: []int{1}}})
 	documents, err := json.Marshal(map[string]string{
 		"one service":      string(describe(t, lifted).JSON()),
 		"several services": string(mergedCatalogue(t).JSON()),

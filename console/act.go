@@ -12,7 +12,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/once"
 )
 
@@ -43,10 +44,10 @@ var (
 
 // submission is a posted form that requests an action.
 type submission struct {
-	verb       admin.Verb
-	subscriber string      // empty for all subscribers
-	order      admin.Order // the audit record: the user, and how the events were chosen
-	actionID   uuid.UUID   // zero if the form has none, as in a script's request
+	verb       inspect.Verb
+	subscriber string        // empty for all subscribers
+	order      actions.Order // the audit record: the user, and how the events were chosen
+	actionID   uuid.UUID     // zero if the form has none, as in a script's request
 	form       url.Values
 }
 
@@ -84,9 +85,9 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	s := submission{
-		verb:       admin.Verb(r.PostForm.Get("do")),
+		verb:       inspect.Verb(r.PostForm.Get("do")),
 		subscriber: r.PostForm.Get("subscriber"),
-		order:      admin.Order{By: c.cfg.User(r), About: r.PostForm.Get("about")},
+		order:      actions.Order{By: c.cfg.User(r), About: r.PostForm.Get("about")},
 		form:       r.PostForm,
 	}
 	if s.form.Has(actionIDField) {
@@ -120,13 +121,13 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 
 func (c *Console) perform(ctx context.Context, s submission) (actionResult, error) {
 	switch s.verb {
-	case admin.VerbRetry, admin.VerbResend, admin.VerbPass, admin.VerbDiscard:
+	case inspect.VerbRetry, inspect.VerbResend, inspect.VerbPass, inspect.VerbDiscard:
 		return c.actOnEvents(ctx, s)
-	case admin.VerbPause, admin.VerbResume:
+	case inspect.VerbPause, inspect.VerbResume:
 		return c.setPaused(ctx, s)
-	case admin.VerbReplay:
+	case inspect.VerbReplay:
 		return c.replay(ctx, s)
-	case admin.VerbCancel:
+	case inspect.VerbCancel:
 		return c.cancelScheduled(ctx, s)
 	}
 	return actionResult{}, errUnknownVerb
@@ -148,10 +149,10 @@ func checkText(parameters url.Values) error {
 	return nil
 }
 
-// explainUnknownSubscriber converts an [admin.UnknownSubscriberError] to a [pageError]. It returns
-// other errors unchanged.
+// explainUnknownSubscriber converts an [inspect.UnknownSubscriberError] to a [pageError]. It
+// returns other errors unchanged.
 func explainUnknownSubscriber(err error) error {
-	if unknown, ok := errors.AsType[*admin.UnknownSubscriberError](err); ok {
+	if unknown, ok := errors.AsType[*inspect.UnknownSubscriberError](err); ok {
 		return &pageError{http.StatusNotFound, "There is no such subscriber", unknown.Error()}
 	}
 	return err

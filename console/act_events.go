@@ -7,6 +7,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -32,21 +34,21 @@ func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, 
 
 	result := actionResult{events: len(parts)}
 	switch s.verb {
-	case admin.VerbRetry:
+	case inspect.VerbRetry:
 		result.next, err = c.retry(ctx, s, parts)
-	case admin.VerbResend:
+	case inspect.VerbResend:
 		result.events = len(eventIDs(parts))
 		result.next, err = c.resend(ctx, s, parts)
-	case admin.VerbPass:
+	case inspect.VerbPass:
 		result.next, err = c.pass(ctx, s, parts)
-	case admin.VerbDiscard:
+	case inspect.VerbDiscard:
 		result.next, err = c.discard(ctx, s, parts)
 	}
 	return result, err
 }
 
 func (c *Console) retry(ctx context.Context, s submission, parts []states.Part) (next string, err error) {
-	retried, err := admin.Retry(ctx, c.cfg.DB, parts, s.order)
+	retried, err := actions.Retry(ctx, c.cfg.DB, parts, s.order)
 	if err != nil {
 		return "", explainInterruption(err, retried.Parts)
 	}
@@ -61,7 +63,7 @@ func (c *Console) retry(ctx context.Context, s submission, parts []states.Part) 
 }
 
 func (c *Console) pass(ctx context.Context, s submission, parts []states.Part) (next string, err error) {
-	passed, err := admin.PassUndelivered(ctx, c.cfg.DB, parts, s.order)
+	passed, err := actions.PassUndelivered(ctx, c.cfg.DB, parts, s.order)
 	if err != nil {
 		return "", explainInterruption(err, passed)
 	}
@@ -74,7 +76,7 @@ func (c *Console) discard(ctx context.Context, s submission, parts []states.Part
 			return "", err
 		}
 	}
-	discarded, err := admin.Discard(pgsession.WithOwnCallbacks(ctx), c.cfg.DB, parts, admin.CopyTable(admin.Discarded), s.order)
+	discarded, err := actions.Discard(pgsession.WithOwnCallbacks(ctx), c.cfg.DB, parts, admin.CopyTable(admin.Discarded), s.order)
 	if err != nil {
 		return "", explainInterruption(err, discarded)
 	}

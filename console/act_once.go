@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -93,14 +93,14 @@ func (c *Console) showRepeated(ctx context.Context, w http.ResponseWriter, statu
 			"If you selected more, it is still running, or it was interrupted, or their state had changed."}
 	}
 
-	switch admin.Verb(first.Verb) {
-	case admin.VerbRetry, admin.VerbResend:
+	switch inspect.Verb(first.Verb) {
+	case inspect.VerbRetry, inspect.VerbResend:
 		p.Back = progressLink(id, subscriber)
-	case admin.VerbPass, admin.VerbDiscard:
+	case inspect.VerbPass, inspect.VerbDiscard:
 		p.Back = deadLettersLink(v)
-	case admin.VerbCancel:
+	case inspect.VerbCancel:
 		p.Back = "scheduled"
-	case admin.VerbReplay:
+	case inspect.VerbReplay:
 		if !first.ReplayEnded {
 			p.Warnings = []string{"The replay may not have queued all its events: it is still running, or it was interrupted."}
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/delta"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -31,14 +31,14 @@ type overviewCache struct {
 }
 
 type cachedOverview struct {
-	*admin.Overview
+	*status.Overview
 	at         time.Time
 	generation int64 // the cache's generation when the refresh began
 }
 
 // get returns an overview that is younger than maxAge. Concurrent callers wait for a refresh that
 // is in progress.
-func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, maxAge time.Duration) (*admin.Overview, error) {
+func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, maxAge time.Duration) (*status.Overview, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	generation := c.generation.Load()
@@ -53,9 +53,9 @@ func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, maxAge time.D
 	if err != nil && !errors.Is(err, pgsession.ErrStandby) {
 		return nil, err
 	}
-	var o *admin.Overview
+	var o *status.Overview
 	err = c.rows.Read(ctx, func(ctx context.Context) (err error) {
-		o, err = admin.Look(ctx, db)
+		o, err = status.Look(ctx, db)
 		return err
 	})
 	if err != nil {
@@ -66,7 +66,7 @@ func (c *overviewCache) get(ctx context.Context, db *pgxpool.Pool, maxAge time.D
 }
 
 // last returns the latest overview regardless of its age, or nil if there is none yet.
-func (c *overviewCache) last() *admin.Overview {
+func (c *overviewCache) last() *status.Overview {
 	if t := c.newest.Load(); t != nil {
 		return t.Overview
 	}

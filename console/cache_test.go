@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // A refresh that overlaps an action may have read the state from before that action.
@@ -27,7 +27,7 @@ func TestExpireDuringRefresh(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer pool.Close()
-	get := func(maxAge time.Duration) *admin.Overview {
+	get := func(maxAge time.Duration) *status.Overview {
 		t.Helper()
 		o, err := cache.get(t.Context(), pool, maxAge)
 		if err != nil {

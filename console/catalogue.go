@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // cataloguePage lists the recent event types, with their publishers and subscribers.
@@ -16,13 +16,13 @@ type cataloguePage struct {
 	layout
 	Lead     string
 	Rows     []eventTypeRow
-	Misspelt []admin.UnseenType // the unseen types that resemble a seen one
-	Unseen   []admin.UnseenType // the other unseen types
+	Misspelt []status.UnseenType // the unseen types that resemble a seen one
+	Unseen   []status.UnseenType // the other unseen types
 }
 
 // eventTypeRow is one row of the catalogue.
 type eventTypeRow struct {
-	admin.EventType
+	status.EventType
 	To              []typeSubscriber
 	Chart           template.HTML
 	Rate            string // handler calls per minute, averaged over the subscribers
@@ -37,11 +37,11 @@ type typeSubscriber struct {
 }
 
 func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
-	types, _, err := admin.Catalogue(r.Context(), c.cfg.DB)
+	types, _, err := status.Catalogue(r.Context(), c.cfg.DB)
 	if err != nil {
 		return err
 	}
-	unseen, err := admin.UnseenTypes(r.Context(), c.cfg.DB)
+	unseen, err := status.UnseenTypes(r.Context(), c.cfg.DB)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (c *Console) showCatalogue(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, "catalogue", http.StatusOK, p)
 }
 
-func viewType(t admin.EventType, failing map[string]bool) eventTypeRow {
+func viewType(t status.EventType, failing map[string]bool) eventTypeRow {
 	v := eventTypeRow{
 		EventType:       t,
 		Rate:            perMinute(t.Calls.All.Now() / float64(max(1, len(t.Subscribers)))),

@@ -9,8 +9,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/once"
 )
 
@@ -32,8 +33,8 @@ type confirmPage struct {
 	Back, BackText string // the URL and label of the cancel link
 	CLICommand     string // the equivalent CLI command
 	Command        string // the command to run instead, if the console cannot perform the action
-	Progress       *admin.Progress
-	Pauses         []admin.ReceiverPause // those that delay the action's deliveries
+	Progress       *inspect.Progress
+	Pauses         []status.ReceiverPause // those that delay the action's deliveries
 }
 
 // sample is one of the events that a page lists to illustrate an action.
@@ -86,14 +87,14 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 		Form:     url.Values{"do": {v.Get("do")}, "subscriber": {v.Get("subscriber")}, actionIDField: {formID.String()}},
 		BackText: "Cancel",
 	}
-	switch admin.Verb(v.Get("do")) {
-	case admin.VerbRetry, admin.VerbResend, admin.VerbPass, admin.VerbDiscard:
+	switch inspect.Verb(v.Get("do")) {
+	case inspect.VerbRetry, inspect.VerbResend, inspect.VerbPass, inspect.VerbDiscard:
 		err = c.confirmEvents(r.Context(), v, p)
-	case admin.VerbPause, admin.VerbResume:
+	case inspect.VerbPause, inspect.VerbResume:
 		err = c.confirmPause(r.Context(), v, p)
-	case admin.VerbReplay:
+	case inspect.VerbReplay:
 		err = c.confirmReplay(r.Context(), v, p)
-	case admin.VerbCancel:
+	case inspect.VerbCancel:
 		err = c.confirmCancel(r.Context(), v, p)
 	default:
 		err = errUnknownVerb

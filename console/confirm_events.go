@@ -10,10 +10,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -24,7 +26,7 @@ const maxSamples = 3
 // discarding events.
 func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPage) error {
 	p.Section = "Events"
-	verb := admin.Verb(v.Get("do"))
+	verb := inspect.Verb(v.Get("do"))
 	subscriber := v.Get("subscriber")
 	chosen, err := c.choose(ctx, verb, v)
 	if err != nil {
@@ -34,8 +36,8 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	if len(selected) == 0 {
 		return &pageError{http.StatusNotFound, "No event matches any more", strings.TrimSpace(nothingChanged + " " + chosen.skipped)}
 	}
-	if verb == admin.VerbResend {
-		chosen.parts, err = admin.FindReceivers(ctx, c.cfg.DB, selected, subscriber)
+	if verb == inspect.VerbResend {
+		chosen.parts, err = actions.FindReceivers(ctx, c.cfg.DB, selected, subscriber)
 		if err != nil {
 			return err
 		}
@@ -45,12 +47,12 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	}
 
 	ids := eventIDs(chosen.parts)
-	oldest, err := admin.Read(ctx, c.cfg.DB, ids[:min(maxSamples, len(ids))])
+	oldest, err := inspect.Read(ctx, c.cfg.DB, ids[:min(maxSamples, len(ids))])
 	if err != nil {
 		return err
 	}
 	if len(oldest) == 0 {
-		return admin.ErrNotFound
+		return inspect.ErrNotFound
 	}
 	o, err := c.overview.get(ctx, c.cfg.DB, longMaxAge)
 	if err != nil {
@@ -66,9 +68,9 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	p.listSamples(verb, oldest, chosen.parts, count)
 	p.describeSelection(chosen, count)
 
-	sends := verb == admin.VerbRetry || verb == admin.VerbResend
+	sends := verb == inspect.VerbRetry || verb == inspect.VerbResend
 	if sends {
-		p.Pauses, err = admin.FindReceiverPauses(ctx, c.cfg.DB, chosen.parts...)
+		p.Pauses, err = status.FindReceiverPauses(ctx, c.cfg.DB, chosen.parts...)
 		if err != nil {
 			return err
 		}
@@ -80,14 +82,14 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 
 	object := newActionObject(oldest[0], count, subscriber)
 	switch verb {
-	case admin.VerbRetry:
+	case inspect.VerbRetry:
 		p.askRetry(object)
 		p.warnOfFailures(o, subscriber)
-	case admin.VerbDiscard:
+	case inspect.VerbDiscard:
 		p.askDiscard(object)
-	case admin.VerbPass:
+	case inspect.VerbPass:
 		p.askPass(object)
-	case admin.VerbResend:
+	case inspect.VerbResend:
 		p.askResend(object, chosen.parts, len(selected)-len(ids))
 	}
 	if chosen.skipped != "" {
@@ -112,11 +114,11 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 
 // listSamples lists the oldest of the count selected events. Each is shown with the error of its
 // first delivery in parts.
-func (p *confirmPage) listSamples(verb admin.Verb, oldest []states.Event, parts []states.Part, count int64) {
+func (p *confirmPage) listSamples(verb inspect.Verb, oldest []states.Event, parts []states.Part, count int64) {
 	for _, e := range oldest {
 		first := slices.IndexFunc(parts, func(part states.Part) bool { return part.Event == e.ID })
 		s := sampleOf(e, parts[first].Subscriber)
-		if verb == admin.VerbResend {
+		if verb == inspect.VerbResend {
 			s.Error = "" // Any error is outdated, or belongs to another subscriber.
 		}
 		p.Samples = append(p.Samples, s)
@@ -211,7 +213,7 @@ func (p *confirmPage) askPass(o actionObject) {
 
 // warnOfFailures warns that a retry will probably fail, if all of a subscriber's recent calls have
 // failed.
-func (p *confirmPage) warnOfFailures(o *admin.Overview, subscriber string) {
+func (p *confirmPage) warnOfFailures(o *status.Overview, subscriber string) {
 	for _, s := range o.Subscribers {
 		calls := s.Calls.All.Now()
 		allFail := s.FailsSince != nil && calls > 0 && s.Calls.Failed.Now() >= calls
@@ -241,7 +243,7 @@ func (c *Console) warnOfUnserved(ctx context.Context, parts []states.Part, p *co
 // describeOthers explains how an action for one subscriber affects the other subscribers. A failure
 // that is stored in the event's own row, rather than per subscriber, applies to the whole unnamed
 // group. That group may have gained subscribers since the failure.
-func (p *confirmPage) describeOthers(o *admin.Overview, parts []states.Part) {
+func (p *confirmPage) describeOthers(o *status.Overview, parts []states.Part) {
 	var unnamed []string
 	for _, s := range o.Subscribers {
 		if s.Group == "" && !s.Missing {

@@ -16,10 +16,11 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -125,7 +126,7 @@ func hidden(body string) url.Values {
 
 func (s *site) state(t *testing.T, id int64) states.State {
 	t.Helper()
-	events, err := admin.Read(t.Context(), s.db.Pool, []int64{id})
+	events, err := inspect.Read(t.Context(), s.db.Pool, []int64{id})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +158,7 @@ func TestFind(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
 	id := s.add(t, "Paid", "")
-	d, err := admin.Show(t.Context(), s.db.Pool, id)
+	d, err := inspect.Show(t.Context(), s.db.Pool, id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -255,9 +256,9 @@ func TestActions(t *testing.T) {
 		page := s.shows(t, "confirm?do=pause&subscriber=a%26b")
 		wantIn(t, page, heading, "a&amp;b")
 		form := hidden(page)
-		wantIn(t, s.submit(t, form), problemOf(admin.ProblemPaused), "a&amp;b")
+		wantIn(t, s.submit(t, form), problemOf(status.ProblemPaused), "a&amp;b")
 		form.Set("do", "resume")
-		wantAbsent(t, s.submit(t, form), problemOf(admin.ProblemPaused))
+		wantAbsent(t, s.submit(t, form), problemOf(status.ProblemPaused))
 	})
 
 	t.Run("what is wrong changes nothing, and says so", func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -101,11 +101,11 @@ func diagnose(ctx context.Context, db *pgxpool.Pool) *diagnosis {
 }
 
 // showLock replaces the requested page with an explanation of the lock that blocks it.
-func (c *Console) showLock(w http.ResponseWriter, r *http.Request, lock admin.Problem) {
+func (c *Console) showLock(w http.ResponseWriter, r *http.Request, lock status.Problem) {
 	c.cfg.Log.Warn().Str("error", lock.Title).Str("page", r.URL.Path).Msg("console_failed")
 	p := &overviewPage{
 		layout:   layout{Title: lock.Title, RefreshSeconds: 5},
-		Verdict:  admin.Bad,
+		Verdict:  status.Bad,
 		Headline: incident.LockedHeadline,
 		Summary:  incident.LockedSummary,
 		Problems: []problemView{viewProblem(lock)},

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // A test of behaviour matches markup, numbers, commands and its own data. Only [TestTexts] matches
@@ -33,7 +33,7 @@ const (
 )
 
 // problemOf returns the marker of a problem.
-func problemOf(kind admin.ProblemKind) string { return `data-kind="` + string(kind) + `"` }
+func problemOf(kind status.ProblemKind) string { return `data-kind="` + string(kind) + `"` }
 
 // element returns the markup of the first element whose start tag contains marker.
 func element(t *testing.T, page, marker string) string {

@@ -11,16 +11,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // eventPage shows one event: its state for each subscriber, its history and its payload.
 type eventPage struct {
 	layout
-	*admin.Detail
+	*inspect.Detail
 	ShownState  states.State  // see [shownState]
 	StateDetail string        // the text that follows the state in the header
 	Waiting     states.Number // the number of later events that this event blocks
@@ -29,7 +30,7 @@ type eventPage struct {
 	Unconcerned []deliveryRow // the subscribers that are folded into one line
 	ForAll      eventActions  // the buttons that apply to all subscribers
 	Timeline    []timelineStep
-	Pauses      []admin.ReceiverPause // those that delay its open deliveries
+	Pauses      []status.ReceiverPause // those that delay its open deliveries
 
 	EnvelopeVersion   int
 	Size              string
@@ -80,11 +81,11 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	d, err := admin.Show(r.Context(), c.cfg.DB, id)
+	d, err := inspect.Show(r.Context(), c.cfg.DB, id)
 	if err != nil {
 		return err
 	}
-	around, err := admin.LookAround(r.Context(), c.cfg.DB, d, 2, 4)
+	around, err := inspect.LookAround(r.Context(), c.cfg.DB, d, 2, 4)
 	if err != nil {
 		return err
 	}
@@ -102,7 +103,7 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	if !isFinal || hasOpenDelivery {
 		p.RefreshSeconds = 5
 	}
-	p.Pauses, err = admin.ReceiverPausesOfEvent(r.Context(), c.cfg.DB, d)
+	p.Pauses, err = status.ReceiverPausesOfEvent(r.Context(), c.cfg.DB, d)
 	if err != nil {
 		return err
 	}
@@ -222,11 +223,11 @@ func (p *eventPage) buildTimeline() {
 
 // unrecordedFailures returns steps for failures that are known only from a stored last error,
 // because the attempt history has no entry for them.
-func unrecordedFailures(d *admin.Detail) (steps []timelineStep) {
+func unrecordedFailures(d *inspect.Detail) (steps []timelineStep) {
 	rowFailure := states.Delivery{Attempts: d.Attempts, LastError: d.LastError}
 	for i, l := range append([]states.Delivery{rowFailure}, d.LackedBy...) {
 		isEventRow := i == 0
-		recorded := slices.ContainsFunc(d.Failures, func(f admin.Failure) bool {
+		recorded := slices.ContainsFunc(d.Failures, func(f inspect.Failure) bool {
 			return isEventRow || f.Subscriber == l.Subscriber
 		})
 		isDuplicate := !isEventRow && l.LastError == rowFailure.LastError
@@ -243,12 +244,12 @@ func unrecordedFailures(d *admin.Detail) (steps []timelineStep) {
 }
 
 // actionTitles holds the timeline title of each operator action.
-var actionTitles = map[admin.Verb]string{
-	admin.VerbRetry:   "Retried",
-	admin.VerbResend:  "Resent",
-	admin.VerbPass:    "Dead-lettered",
-	admin.VerbDiscard: "Discarded",
-	admin.VerbEnd:     "Replay or resend ended",
+var actionTitles = map[inspect.Verb]string{
+	inspect.VerbRetry:   "Retried",
+	inspect.VerbResend:  "Resent",
+	inspect.VerbPass:    "Dead-lettered",
+	inspect.VerbDiscard: "Discarded",
+	inspect.VerbEnd:     "Replay or resend ended",
 }
 
 // addUpcomingSteps appends the outstanding deliveries to the timeline: first the next attempts in
@@ -303,7 +304,7 @@ func (p *eventPage) nextAttempt(subscriber string, at time.Time) timelineStep {
 }
 
 // listNeighbours fills in the other events of the aggregate, and the causation chain.
-func (p *eventPage) listNeighbours(a admin.Around) {
+func (p *eventPage) listNeighbours(a inspect.Around) {
 	view := func(e states.Event, depth int) neighbour {
 		n := neighbour{Event: e, At: clockTime(e.OccurredAt, p.Now), Depth: depth}
 		n.State = shownState(e)

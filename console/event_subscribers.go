@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -31,7 +31,7 @@ type eventActions struct {
 // Any reports whether there is a button.
 func (a eventActions) Any() bool { return a.Retry != "" || len(a.Confirmed) > 0 }
 
-func (a *eventActions) offer(text string, verb admin.Verb) {
+func (a *eventActions) offer(text string, verb inspect.Verb) {
 	query := url.Values{"do": {string(verb)}, "id": {strconv.FormatInt(a.ID, 10)}}
 	if a.Subscriber != "" {
 		query.Set("subscriber", a.Subscriber)
@@ -44,11 +44,11 @@ func (a *eventActions) offerRemedies(state states.State, waiting states.Number) 
 	a.Retry = "Retry now"
 	switch {
 	case state == states.Dead:
-		a.offer("Discard…", admin.VerbDiscard)
+		a.offer("Discard…", inspect.VerbDiscard)
 	case waiting.N > 0:
-		a.offer("Dead-letter to unblock "+waiting.Of("event")+"…", admin.VerbPass)
+		a.offer("Dead-letter to unblock "+waiting.Of("event")+"…", inspect.VerbPass)
 	default:
-		a.offer("Dead-letter…", admin.VerbPass)
+		a.offer("Dead-letter…", inspect.VerbPass)
 	}
 }
 
@@ -86,17 +86,17 @@ func (p *eventPage) listSubscribers() {
 		}
 		switch {
 		case o.Withdrawal != nil && o.Failed():
-			row.Actions.offer("Retry…", admin.VerbRetry)
-			row.Actions.offer("Discard…", admin.VerbDiscard)
+			row.Actions.offer("Retry…", inspect.VerbRetry)
+			row.Actions.offer("Discard…", inspect.VerbDiscard)
 		case o.Failed():
 			row.Error = o.Outstanding.LastError
 			row.Actions.offerRemedies(o.Outstanding.State, states.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
 		case o.Outstanding != nil:
-			row.Actions.offer("Dead-letter…", admin.VerbPass)
+			row.Actions.offer("Dead-letter…", inspect.VerbPass)
 		case o.CanResend && o.Answer == delivery.NotSubscribed:
-			row.Actions.offer("Send…", admin.VerbResend)
+			row.Actions.offer("Send…", inspect.VerbResend)
 		case o.CanResend:
-			row.Actions.offer("Resend…", admin.VerbResend)
+			row.Actions.offer("Resend…", inspect.VerbResend)
 		}
 		if o.Answer == delivery.NotSubscribed && !o.CanResend {
 			p.Unconcerned = append(p.Unconcerned, row)
@@ -152,10 +152,10 @@ func (p *eventPage) offerForAll() {
 	case failures == 1:
 	// That subscriber's row already has the buttons.
 	case p.Unclaimed():
-		p.ForAll.offer("Discard…", admin.VerbDiscard)
+		p.ForAll.offer("Discard…", inspect.VerbDiscard)
 	case p.State == states.Retrying || p.State == states.Dead:
 		p.ForAll.offerRemedies(p.State, p.Waiting)
 	case resendable > 1:
-		p.ForAll.offer("Resend to all…", admin.VerbResend)
+		p.ForAll.offer("Resend to all…", inspect.VerbResend)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 const hostile = `a&id=2"><script>`
@@ -81,7 +81,7 @@ func TestEventWithoutASubscriberOffersNoRetry(t *testing.T) {
 
 func (s *site) publicID(t *testing.T, id int64) string {
 	t.Helper()
-	d, err := admin.Show(t.Context(), s.db.Pool, id)
+	d, err := inspect.Show(t.Context(), s.db.Pool, id)
 	if err != nil {
 		t.Fatal(err)
 	}

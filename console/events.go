@@ -12,10 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/search"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // eventsPage lists the events that match a filter or a search.
@@ -23,7 +24,7 @@ type eventsPage struct {
 	layout
 	Notice      string
 	Tabs        []tab
-	Filter      admin.Filter
+	Filter      inspect.Filter
 	Types       []string     // the options of the type menu
 	Age         string       // the selected value of the "Committed" menu
 	Ages        []menuOption // the options of that menu
@@ -119,7 +120,7 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 		SelectionActions: listActions[f.State],
 		ListQuery:        listQuery(v).Encode(),
 		MixedStates:      f.State == states.All || f.State == states.Unpublished,
-		Filtered:         f != admin.Filter{State: f.State} || !search.IsZero(),
+		Filtered:         f != inspect.Filter{State: f.State} || !search.IsZero(),
 		OldestFirst:      v.Get("order") == "oldest",
 	}
 	p.Conflict = conflictWarning(r.URL.Query(), "data")
@@ -145,7 +146,7 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 	} else {
 		status, err = p.search(r, c, o, v)
 	}
-	if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown {
+	if _, unknown := errors.AsType[*inspect.UnknownSubscriberError](err); unknown {
 		p.CLICommand = ""
 		p.FilterError = err.Error()
 		return c.render(w, "events", http.StatusOK, p)
@@ -162,7 +163,7 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 
 // fillMenus fills in the menus of the filter form. Each menu includes the selected value, even if
 // that is not a known option.
-func (p *eventsPage) fillMenus(o *admin.Overview) {
+func (p *eventsPage) fillMenus(o *status.Overview) {
 	p.Ages = ageOptions
 	if !slices.ContainsFunc(ageOptions, func(a menuOption) bool { return a.Value == p.Age }) {
 		p.Ages = append(slices.Clone(ageOptions), menuOption{p.Age, "In the last " + p.Age})
@@ -187,7 +188,7 @@ func menuOf(names []string) []string {
 
 // list fills in one page of events, using keyset pagination. The query parameter "after" is the
 // last id of the previous page, and "before" is the first id of the next page.
-func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.Values) error {
+func (p *eventsPage) list(r *http.Request, c *Console, o *status.Overview, v url.Values) error {
 	newest := !p.OldestFirst
 	page := states.Page{Limit: pageSize, Newest: newest}
 	backwards := false
@@ -198,7 +199,7 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 		page.Newest = !newest
 		backwards = true
 	}
-	list, err := admin.List(r.Context(), c.cfg.DB, p.Filter, page)
+	list, err := inspect.List(r.Context(), c.cfg.DB, p.Filter, page)
 	if err != nil {
 		return err
 	}
@@ -248,7 +249,7 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *admin.Overview, v url.
 }
 
 // reversed returns the page that begins where list has ended, and runs in the other direction.
-func reversed(page states.Page, list admin.Listing) states.Page {
+func reversed(page states.Page, list inspect.Listing) states.Page {
 	switch {
 	case list.Next == nil:
 		return states.Page{Newest: !page.Newest}
@@ -273,7 +274,7 @@ func (p *eventsPage) count(r *http.Request, c *Console, complete bool) error {
 	n := len(p.Rows)
 	if !complete {
 		var err error
-		n, complete, err = admin.Count(r.Context(), c.cfg.DB, p.Filter, admin.ProblemsAtMost)
+		n, complete, err = inspect.Count(r.Context(), c.cfg.DB, p.Filter, status.ProblemsAtMost)
 		if err != nil {
 			return err
 		}
@@ -313,7 +314,7 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool)
 	}
 	f := p.Filter
 	f.IncludeWithdrawn = true
-	parts, err := admin.FindOldest(r.Context(), c.cfg.DB, f, n)
+	parts, err := inspect.FindOldest(r.Context(), c.cfg.DB, f, n)
 	if len(parts) > n {
 		p.Tabs[selected].Count = words.Count(int64(len(parts)))
 		p.Match += ", with " + words.Quantity(int64(len(parts)), noun) + " among the subscribers"
@@ -324,15 +325,15 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool)
 // listAction is an action on the events of a list.
 type listAction struct {
 	Text string
-	Verb admin.Verb
+	Verb inspect.Verb
 }
 
 // listActions holds the actions that the list of each state offers.
 var listActions = map[states.State][]listAction{
-	states.Retrying:     {{"Retry", admin.VerbRetry}},
-	states.Dead:         {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
-	states.InWithdrawal: {{"Discard", admin.VerbDiscard}, {"Retry", admin.VerbRetry}},
-	states.Published:    {{"Resend", admin.VerbResend}},
+	states.Retrying:     {{"Retry", inspect.VerbRetry}},
+	states.Dead:         {{"Discard", inspect.VerbDiscard}, {"Retry", inspect.VerbRetry}},
+	states.InWithdrawal: {{"Discard", inspect.VerbDiscard}, {"Retry", inspect.VerbRetry}},
+	states.Published:    {{"Resend", inspect.VerbResend}},
 }
 
 // offerBulk adds the actions on all events that match. A filter cannot select events to resend, or
@@ -343,8 +344,8 @@ func (p *eventsPage) offerBulk() {
 		suffix = " this event…"
 	}
 	for _, action := range p.SelectionActions {
-		getsBack := action.Verb == admin.VerbRetry && p.Filter.State == states.InWithdrawal
-		if action.Verb != admin.VerbResend && !getsBack {
+		getsBack := action.Verb == inspect.VerbRetry && p.Filter.State == states.InWithdrawal
+		if action.Verb != inspect.VerbResend && !getsBack {
 			b := filterButton(action.Text+suffix, action.Verb, p.Filter)
 			b.Href += "&" + listParam + "=" + url.QueryEscape(p.ListQuery)
 			p.BulkActions = append(p.BulkActions, b)
@@ -360,7 +361,7 @@ func (p *eventsPage) explainEmpty(more bool) {
 	switch {
 	case more:
 		p.EmptyTitle = "Nothing found so far"
-		p.EmptyText = "Searched " + words.Count(admin.LookAtMost) + " events."
+		p.EmptyText = "Searched " + words.Count(inspect.LookAtMost) + " events."
 		p.EmptyButtons = []button{{Text: "Search further back", Href: p.NextHref}}
 	case p.Filtered:
 		p.EmptyTitle = "Nothing matches"
@@ -386,7 +387,7 @@ func (p *eventsPage) explainEmpty(more bool) {
 
 // viewRow condenses the deliveries of e into one row. It shows the highest attempt count, the first
 // error and the earliest retry.
-func viewRow(e states.Event, o *admin.Overview, now time.Time) eventRow {
+func viewRow(e states.Event, o *status.Overview, now time.Time) eventRow {
 	v := eventRow{
 		Event:       e,
 		Error:       e.LastError,
@@ -443,7 +444,7 @@ func viewRow(e states.Event, o *admin.Overview, now time.Time) eventRow {
 	return v
 }
 
-func tabsOf(o *admin.Overview) []tab {
+func tabsOf(o *status.Overview) []tab {
 	tabs := []tab{{Name: "All", Href: "events", State: states.All}}
 	for _, t := range backlogOf(o) {
 		if t.None {

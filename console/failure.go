@@ -7,8 +7,9 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -29,7 +30,7 @@ func (c *Console) showError(w http.ResponseWriter, r *http.Request, err error) {
 	if cause != nil && cause != r.Context().Err() { // watchDatabase has cancelled the request.
 		err = cause
 	}
-	lock, locked := admin.ProblemOf(err)
+	lock, locked := status.ProblemOf(err)
 	if locked {
 		c.showLock(w, r, lock)
 		return
@@ -40,13 +41,13 @@ func (c *Console) showError(w http.ResponseWriter, r *http.Request, err error) {
 	case errors.Is(cause, context.Canceled):
 		return // The client has disconnected.
 	case ok: // The error is ready to be shown.
-	case errors.Is(err, admin.ErrNotFound):
+	case errors.Is(err, inspect.ErrNotFound):
 		pageErr = &pageError{
 			status: http.StatusNotFound,
 			title:  "There is no such event",
 			text:   "It may have been archived or discarded.",
 		}
-	case errors.Is(err, admin.ErrNoAction):
+	case errors.Is(err, inspect.ErrNoAction):
 		pageErr = &pageError{http.StatusNotFound, "There is no such action", ""}
 	default:
 		pageErr = c.explainFailure(r, err)

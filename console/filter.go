@@ -9,15 +9,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // filterParams encodes f as query parameters, which are named after the flags of `outbox events
 // list`.
-func filterParams(f admin.Filter) url.Values {
+func filterParams(f inspect.Filter) url.Values {
 	v := url.Values{}
 	set := func(name, value string) {
 		if value != "" {
@@ -38,7 +38,7 @@ func filterParams(f admin.Filter) url.Values {
 }
 
 // filterButton returns a button that leads to the confirmation of an action on all matches of f.
-func filterButton(text string, verb admin.Verb, f admin.Filter) button {
+func filterButton(text string, verb inspect.Verb, f inspect.Filter) button {
 	v := filterParams(f)
 	v.Set("do", string(verb))
 	return button{Text: text, Href: "confirm?" + v.Encode(), Writes: true}
@@ -55,16 +55,16 @@ var noLimit = regexp.MustCompile(`^(0[0.]*[a-zµ]*)*$`)
 
 // parseActionFilter parses the filter of an action. It rejects search parameters, because a filter
 // cannot express them, and ignoring them would select more events than the list showed.
-func parseActionFilter(v url.Values) (admin.Filter, error) {
+func parseActionFilter(v url.Values) (inspect.Filter, error) {
 	if !parseSearch(v).IsZero() {
-		return admin.Filter{}, errors.New("an action cannot search: select the events in the result of the search")
+		return inspect.Filter{}, errors.New("an action cannot search: select the events in the result of the search")
 	}
 	return parseListFilter(v)
 }
 
 // parseListFilter parses the query parameters of a list, except those that [parseSearch] handles.
-func parseListFilter(v url.Values) (f admin.Filter, err error) {
-	f = admin.Filter{
+func parseListFilter(v url.Values) (f inspect.Filter, err error) {
+	f = inspect.Filter{
 		State:         cmp.Or(states.State(v.Get("state")), states.All),
 		EventType:     v.Get("type"),
 		Subscriber:    v.Get("subscriber"),
@@ -89,7 +89,7 @@ func parseListFilter(v url.Values) (f admin.Filter, err error) {
 }
 
 // filterFlags returns the flags of `outbox events` that select the events matching f.
-func filterFlags(f admin.Filter) (text string) {
+func filterFlags(f inspect.Filter) (text string) {
 	for _, name := range []string{"state", "type", "aggregate", "subscriber", "error-contains", "older-than", "newer-than"} {
 		text += words.Flag(name, filterParams(f).Get(name))
 	}

@@ -7,16 +7,16 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 // find handles the search box. If text identifies an event or an aggregate, find redirects to it.
 // Any other text starts a search.
 func (c *Console) find(w http.ResponseWriter, r *http.Request, text string) error {
-	place, err := admin.Locate(r.Context(), c.cfg.DB, text)
+	place, err := inspect.Locate(r.Context(), c.cfg.DB, text)
 	switch {
-	case errors.Is(err, admin.ErrNotFound):
+	case errors.Is(err, inspect.ErrNotFound):
 		return c.showList(w, r, searchFor(text))
 	case err != nil:
 		return err

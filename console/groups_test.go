@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 func TestResendWhileAnotherSubscriberIsBehind(t *testing.T) {
@@ -40,7 +40,7 @@ func TestPagesAgree(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
 	s.addMixedGroups(t)
-	s.shows(t, "", problemOf(admin.ProblemDown), "outbox group forget search", "(unnamed)")
+	s.shows(t, "", problemOf(status.ProblemDown), "outbox group forget search", "(unnamed)")
 	page := s.shows(t, "event?id=1")
 	wantIn(t, page, summary, "a, b", " c")
 	wantNumbers(t, page, summary, "2")

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 func TestFewFailedCallsAreNoOutage(t *testing.T) {
@@ -39,7 +39,7 @@ func TestFewFailedCallsAreNoOutage(t *testing.T) {
 			}
 
 			overview := s.shows(t, "")
-			problem := element(t, overview, problemOf(admin.ProblemFailing))
+			problem := element(t, overview, problemOf(status.ProblemFailing))
 			wantIn(t, problem, "<h2", "mail", "503")
 			lastVital := overview[strings.LastIndex(overview, "<figure"):]
 			subscriber := s.shows(t, "subscriber?name=mail")

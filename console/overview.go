@@ -11,34 +11,35 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // overviewPage shows whether the outbox is healthy, and suggests a remedy for each problem.
 type overviewPage struct {
 	layout
-	Verdict     admin.Verdict
+	Verdict     status.Verdict
 	Headline    string
 	Summary     string
 	Command     string // a CLI command that gets a new user started
 	CommandNote string
 	Problems    []problemView
 	Backlog     []tile
-	Scheduled   admin.Scheduled
+	Scheduled   status.Scheduled
 	Vitals      []vital
 	ChartStart  string     // the time at the left edge of the charts
 	Groups      []groupRow // empty if there is only the unnamed group
 	Subscribers []subscriberRow
 	Facts       []fact
-	Replicas    []admin.Replica
+	Replicas    []status.Replica
 	Unchecked   string // a note on the problems that this page cannot detect
 }
 
-// problemView is an [admin.Problem] with its icon and buttons.
+// problemView is an [status.Problem] with its icon and buttons.
 type problemView struct {
-	admin.Problem
+	status.Problem
 	Icon    string
 	Buttons []button
 	Hint    string
@@ -83,13 +84,13 @@ type vital struct {
 
 // groupRow is one row in the table of groups.
 type groupRow struct {
-	admin.Group
+	status.Group
 	Icon, Note, Oldest, Holds string
 }
 
 // subscriberRow is one row in the table of subscribers.
 type subscriberRow struct {
-	admin.SubscriberStatus
+	status.SubscriberStatus
 	Icon, Note string
 	Chart      template.HTML
 	Rate       string // handler calls per minute
@@ -145,58 +146,58 @@ func (c *Console) showOverview(w http.ResponseWriter, r *http.Request) error {
 	for _, g := range o.Groups {
 		p.Replicas = append(p.Replicas, g.Replicas()...)
 	}
-	p.Unchecked = strings.ReplaceAll(admin.Unchecked, "outbox doctor", "`outbox doctor`")
+	p.Unchecked = strings.ReplaceAll(status.Unchecked, "outbox doctor", "`outbox doctor`")
 	return c.render(w, "overview", http.StatusOK, p)
 }
 
-var problemIcons = map[admin.ProblemKind]string{
-	admin.ProblemAway:         "bad",
-	admin.ProblemFailing:      "retrying",
-	admin.ProblemDead:         "dead",
-	admin.ProblemPaused:       "paused",
-	admin.ProblemSlow:         "pending",
-	admin.ProblemThrottled:    "warn",
-	admin.ProblemDown:         "bad",
-	admin.ProblemStuck:        "bad",
-	admin.ProblemDiffering:    "warn",
-	admin.ProblemMissing:      "warn",
-	admin.ProblemStopping:     "pending",
-	admin.ProblemStarting:     "pending",
-	admin.ProblemOverdue:      "warn",
-	admin.ProblemAwaited:      "warn",
-	admin.ProblemMarks:        "bad",
-	admin.ProblemWorker:       "bad",
-	admin.ProblemDegraded:     "warn",
-	admin.ProblemLocked:       "bad",
-	admin.ProblemReadOnly:     "bad",
-	admin.ProblemConnections:  "warn",
-	admin.ProblemInvalidIndex: "warn",
-	admin.ProblemWithdrawn:    "withdrawn",
-	admin.ProblemReplaying:    "pending",
+var problemIcons = map[status.ProblemKind]string{
+	status.ProblemAway:         "bad",
+	status.ProblemFailing:      "retrying",
+	status.ProblemDead:         "dead",
+	status.ProblemPaused:       "paused",
+	status.ProblemSlow:         "pending",
+	status.ProblemThrottled:    "warn",
+	status.ProblemDown:         "bad",
+	status.ProblemStuck:        "bad",
+	status.ProblemDiffering:    "warn",
+	status.ProblemMissing:      "warn",
+	status.ProblemStopping:     "pending",
+	status.ProblemStarting:     "pending",
+	status.ProblemOverdue:      "warn",
+	status.ProblemAwaited:      "warn",
+	status.ProblemMarks:        "bad",
+	status.ProblemWorker:       "bad",
+	status.ProblemDegraded:     "warn",
+	status.ProblemLocked:       "bad",
+	status.ProblemReadOnly:     "bad",
+	status.ProblemConnections:  "warn",
+	status.ProblemInvalidIndex: "warn",
+	status.ProblemWithdrawn:    "withdrawn",
+	status.ProblemReplaying:    "pending",
 }
 
-func viewProblem(q admin.Problem) problemView {
+func viewProblem(q status.Problem) problemView {
 	p := problemView{Problem: q, Icon: problemIcons[q.Kind]}
 	list := "events?" + filterParams(q.Filter).Encode()
 	if q.Event != 0 {
 		p.Buttons = append(p.Buttons, button{Text: "View event", Href: eventLink(q.Event)})
-	} else if q.Filter != (admin.Filter{}) {
+	} else if q.Filter != (inspect.Filter{}) {
 		p.Buttons = append(p.Buttons, button{Text: "View events", Href: list})
 	}
 	switch {
-	case q.Kind == admin.ProblemOverdue:
+	case q.Kind == status.ProblemOverdue:
 		p.Buttons = append(p.Buttons, button{Text: "View events", Href: "scheduled?overdue"})
-	case q.Kind == admin.ProblemPaused:
+	case q.Kind == status.ProblemPaused:
 		p.Buttons = append(p.Buttons, button{
 			Text:   "Resume…",
 			Href:   "confirm?do=resume&subscriber=" + url.QueryEscape(q.Subscriber),
 			Writes: true,
 		})
-	case q.Kind == admin.ProblemFailing && q.Event == 0 && q.Exact && !q.Uncounted:
-		text := "Retry " + words.AtMost(q.Events, admin.ProblemsAtMost) + " events…"
-		p.Buttons = append(p.Buttons, filterButton(text, admin.VerbRetry, q.Filter))
+	case q.Kind == status.ProblemFailing && q.Event == 0 && q.Exact && !q.Uncounted:
+		text := "Retry " + words.AtMost(q.Events, status.ProblemsAtMost) + " events…"
+		p.Buttons = append(p.Buttons, filterButton(text, inspect.VerbRetry, q.Filter))
 		p.Hint = "Retry once the cause is fixed."
-	case q.Kind == admin.ProblemFailing && q.Holds > 0:
+	case q.Kind == status.ProblemFailing && q.Holds > 0:
 		p.Icon = "held"
 	}
 	return p
@@ -204,7 +205,7 @@ func viewProblem(q admin.Problem) problemView {
 
 func eventLink(id int64) string { return fmt.Sprintf("event?id=%d", id) }
 
-func backlogOf(o *admin.Overview) []tile {
+func backlogOf(o *status.Overview) []tile {
 	newTile := func(state states.State, note string) tile {
 		n := o.Number(state)
 		if n.N == 0 {
@@ -221,7 +222,7 @@ func backlogOf(o *admin.Overview) []tile {
 		}
 	}
 	pending := "queued or running"
-	anyGroupDown := slices.ContainsFunc(o.Groups, func(g admin.Group) bool { return len(g.Owners) == 0 })
+	anyGroupDown := slices.ContainsFunc(o.Groups, func(g status.Group) bool { return len(g.Owners) == 0 })
 	if o.OldestAt != nil && (len(o.Workers.Owners) == 0 || anyGroupDown) {
 		pending = "oldest from " + words.Clock(*o.OldestAt, o.At)
 	}
@@ -241,7 +242,7 @@ func perMinute(v float64) string {
 	return words.Count(int64(math.Round(v)))
 }
 
-func vitalsOf(o *admin.Overview) []vital {
+func vitalsOf(o *status.Overview) []vital {
 	published := rateVital("Published", "events", &o.Rates.Published)
 	failed := rateVital("Failed", "calls", &o.Rates.Failed)
 	failed.Tone = failureTone(o.Rates.Failed.Now(), slices.ContainsFunc(o.Subscribers, hasOutage))
@@ -262,18 +263,18 @@ func failureTone(failed float64, outage bool) string {
 	return "warn"
 }
 
-func hasOutage(s admin.SubscriberStatus) bool { return s.FailsSince != nil || s.AwaySince != nil }
+func hasOutage(s status.SubscriberStatus) bool { return s.FailsSince != nil || s.AwaySince != nil }
 
 // rateVital shows a rate per minute, labelled like a column of `outbox status`. counted says what
 // the series counts, such as "events".
-func rateVital(name, counted string, series *admin.Series) vital {
+func rateVital(name, counted string, series *status.Series) vital {
 	now := perMinute(series.Now())
 	label := name + " " + counted + " in the last hour: now " + now + " per minute"
 	return vital{Name: name + "/min", Value: now, Chart: chart(label, chartSeries{"a", true, series})}
 }
 
 // lagVital shows the age of the oldest undelivered event.
-func lagVital(o *admin.Overview) vital {
+func lagVital(o *status.Overview) vital {
 	v := vital{Name: "Oldest undelivered", Value: "none"}
 	if o.OldestAt != nil {
 		age := max(0, o.At.Sub(*o.OldestAt))
@@ -281,7 +282,7 @@ func lagVital(o *admin.Overview) vital {
 		if age > time.Minute {
 			v.Tone = "warn"
 		}
-		if o.Verdict == admin.Bad {
+		if o.Verdict == status.Bad {
 			v.Tone = "bad"
 		}
 	}
@@ -292,7 +293,7 @@ func lagVital(o *admin.Overview) vital {
 }
 
 // latencyVital shows the median and the 99th percentile of the time from commit to handler.
-func latencyVital(o *admin.Overview) vital {
+func latencyVital(o *status.Overview) vital {
 	v := vital{Name: "Wait time p50", Value: "–"}
 	if median := o.Rates.Age50.Now(); median > 0 {
 		v.Value, v.Unit, _ = strings.Cut(words.Duration(seconds(median)), " ")
@@ -305,7 +306,7 @@ func latencyVital(o *admin.Overview) vital {
 
 // oldestEventAges takes the event that is currently the oldest undelivered one, and returns its age
 // in seconds at the end of each minute of the last hour.
-func oldestEventAges(o *admin.Overview) (s admin.Series) {
+func oldestEventAges(o *status.Overview) (s status.Series) {
 	if o.OldestAt == nil {
 		return s
 	}
@@ -321,9 +322,9 @@ func oldestEventAges(o *admin.Overview) (s admin.Series) {
 
 func seconds(v float64) time.Duration { return time.Duration(v * float64(time.Second)) }
 
-var verdictIcons = map[admin.Verdict]string{admin.Well: "ok", admin.Warn: "warn", admin.Bad: "bad"}
+var verdictIcons = map[status.Verdict]string{status.Well: "ok", status.Warn: "warn", status.Bad: "bad"}
 
-func viewGroup(g admin.Group, now time.Time) groupRow {
+func viewGroup(g status.Group, now time.Time) groupRow {
 	state, verdict := g.State()
 	v := groupRow{
 		Group:  g,
@@ -342,12 +343,12 @@ func viewGroup(g admin.Group, now time.Time) groupRow {
 // because scripts match it in the JSON output of commands.
 var stateWording = strings.NewReplacer("fails since", "failing since", "fails ", "retrying ", "a worker fails", "a worker is failing")
 
-func subscriberState(s *admin.SubscriberStatus, now time.Time) (string, admin.Verdict) {
+func subscriberState(s *status.SubscriberStatus, now time.Time) (string, status.Verdict) {
 	state, verdict := s.State(now)
 	return stateWording.Replace(state), verdict
 }
 
-func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriberRow {
+func viewSubscriber(s status.SubscriberStatus, o *status.Overview) subscriberRow {
 	v := subscriberRow{SubscriberStatus: s, Rate: perMinute(s.Calls.All.Now()), Took: "–"}
 	if s.Took95 > 0 {
 		v.Took = words.Duration(s.Took95)
@@ -373,14 +374,14 @@ func viewSubscriber(s admin.SubscriberStatus, o *admin.Overview) subscriberRow {
 	return v
 }
 
-func factsOf(o *admin.Overview) []fact {
+func factsOf(o *status.Overview) []fact {
 	delivering := fact{Name: "Active", Value: words.Count(int64(len(o.Workers.Owners)))}
 	standbys := fact{Name: "Standby", Value: words.Count(o.Workers.Standbys)}
 	switch {
 	case o.Standby:
 		delivering.Value = "unknown"
 		standbys.Value = "unknown"
-	case o.Verdict == admin.Bad:
+	case o.Verdict == status.Bad:
 		delivering.Value = "none"
 		delivering.Tone = "bad"
 	}

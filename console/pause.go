@@ -4,8 +4,9 @@ import (
 	"context"
 	"net/url"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 // confirmPause fills in the confirmation page for pausing or resuming a subscriber.
@@ -14,11 +15,11 @@ func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage
 	if err != nil {
 		return err
 	}
-	verb := admin.Verb(v.Get("do"))
+	verb := inspect.Verb(v.Get("do"))
 	p.Section = "Overview"
 	p.Back = subscriberLink(s.Name)
 	p.CLICommand = "outbox " + string(verb) + " " + words.ShellArgument(s.Name)
-	if verb == admin.VerbResume {
+	if verb == inspect.VerbResume {
 		p.Button = "Resume " + s.Name
 		p.Lead = "Its backlog is delivered immediately, including the events that wait for their next attempt."
 		if s.PausedAt != nil && s.ReceiverPausedUntil != nil {
@@ -41,9 +42,9 @@ func (c *Console) confirmPause(ctx context.Context, v url.Values, p *confirmPage
 // setPaused pauses or resumes a subscriber.
 func (c *Console) setPaused(ctx context.Context, s submission) (actionResult, error) {
 	result := actionResult{next: subscriberLink(s.subscriber)}
-	if s.verb == admin.VerbResume {
-		return result, admin.Resume(ctx, c.cfg.DB, s.subscriber, s.order)
+	if s.verb == inspect.VerbResume {
+		return result, actions.Resume(ctx, c.cfg.DB, s.subscriber, s.order)
 	}
-	_, err := admin.Pause(ctx, c.cfg.DB, s.subscriber, s.order)
+	_, err := actions.Pause(ctx, c.cfg.DB, s.subscriber, s.order)
 	return result, err
 }

@@ -7,8 +7,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // progressLink returns the URL of an action's progress page. If subscriber is not empty, the page
@@ -25,9 +26,9 @@ func progressLink(action uuid.UUID, subscriber string) string {
 func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 	id, err := uuid.Parse(r.URL.Query().Get("id"))
 	if err != nil {
-		return admin.ErrNoAction
+		return inspect.ErrNoAction
 	}
-	progress, err := admin.Follow(r.Context(), c.cfg.DB, id)
+	progress, err := inspect.Follow(r.Context(), c.cfg.DB, id)
 	if err != nil {
 		return err
 	}
@@ -44,7 +45,7 @@ func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 	if progress.Left > 0 {
 		p.RefreshSeconds = 1
 		p.Lead += " It continues if you leave this page."
-		p.Pauses, err = admin.ReceiverPausesOfAction(r.Context(), c.cfg.DB, id)
+		p.Pauses, err = status.ReceiverPausesOfAction(r.Context(), c.cfg.DB, id)
 		if err != nil {
 			return err
 		}
@@ -59,17 +60,17 @@ func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, "confirm", http.StatusOK, p)
 }
 
-func progressTitle(progress admin.Progress) string {
+func progressTitle(progress inspect.Progress) string {
 	deliveries := words.Quantity(progress.Events, "delivery")
 	running := progress.Left > 0
 	switch {
-	case progress.Verb == admin.VerbRetry && running:
+	case progress.Verb == inspect.VerbRetry && running:
 		return "Retrying " + deliveries
-	case progress.Verb == admin.VerbRetry:
+	case progress.Verb == inspect.VerbRetry:
 		return "Retried " + deliveries
-	case progress.Verb == admin.VerbResend && running:
+	case progress.Verb == inspect.VerbResend && running:
 		return "Resending " + deliveries
-	case progress.Verb == admin.VerbResend:
+	case progress.Verb == inspect.VerbResend:
 		return "Resent " + deliveries
 	}
 	return deliveries

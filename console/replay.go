@@ -9,10 +9,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -65,9 +66,9 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 	p.Back = subscriberLink(s.Name)
 	command := "outbox subscriber replay --since " + sinceText + " " + words.ShellArgument(s.Name)
 
-	size, err := admin.Replay(ctx, c.cfg.DB, s.Name, admin.ReplayOptions{Since: since, DryRun: true, Limit: maxReplayEvents})
+	size, err := actions.Replay(ctx, c.cfg.DB, s.Name, actions.ReplayOptions{Since: since, DryRun: true, Limit: maxReplayEvents})
 	switch {
-	case errors.Is(err, admin.ErrReplayTooLarge):
+	case errors.Is(err, actions.ErrReplayTooLarge):
 		p.Question = "This replay is too large for the console"
 		p.Lead = "More than " + words.Count(maxReplayEvents) + " events for " + s.Name + " have occurred " + period +
 			". Choose a later start, or run this command. With `--dry-run` it only counts them."
@@ -94,7 +95,7 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 		"Events that are delivered before you confirm are replayed too.",
 		"Dead letters stay dead, and archived events are not sent. Other subscribers are not affected.",
 	}
-	skipped, err := admin.SkippedByReplay(ctx, c.cfg.DB, s.Name, since)
+	skipped, err := actions.SkippedByReplay(ctx, c.cfg.DB, s.Name, since)
 	if err != nil {
 		return err
 	}
@@ -104,7 +105,7 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 	if s.PausedAt != nil {
 		p.Effects = append(p.Effects, s.Name+" is paused, so the events wait until an operator resumes it.")
 	}
-	p.Pauses, err = admin.FindReceiverPauses(ctx, c.cfg.DB, states.Part{Subscriber: s.Name})
+	p.Pauses, err = status.FindReceiverPauses(ctx, c.cfg.DB, states.Part{Subscriber: s.Name})
 	if err != nil {
 		return err
 	}
@@ -126,13 +127,13 @@ func (c *Console) replay(ctx context.Context, s submission) (actionResult, error
 		return actionResult{}, err
 	}
 	// The doubled limit allows for events that have occurred since the confirmation page was shown.
-	queued, err := admin.Replay(ctx, c.cfg.DB, s.subscriber, admin.ReplayOptions{Since: since, By: s.order.By, Limit: 2 * maxReplayEvents})
+	queued, err := actions.Replay(ctx, c.cfg.DB, s.subscriber, actions.ReplayOptions{Since: since, By: s.order.By, Limit: 2 * maxReplayEvents})
 	result := actionResult{
 		next:   fmt.Sprintf("%s&replayed=%d", subscriberLink(s.subscriber), queued.Events),
 		events: int(queued.Events),
 	}
 	switch {
-	case errors.Is(err, admin.ErrReplayTooLarge):
+	case errors.Is(err, actions.ErrReplayTooLarge):
 		return result, &pageError{
 			status: http.StatusConflict,
 			title:  "This replay has become too large for the console",

@@ -5,8 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -53,12 +54,12 @@ func (p *confirmPage) askResend(o actionObject, parts []states.Part, skipped int
 
 // explainNoRecipients fills in the page for a resend of the events ids that would reach nobody.
 func (c *Console) explainNoRecipients(ctx context.Context, ids []int64, p *confirmPage) error {
-	events, err := admin.Read(ctx, c.cfg.DB, ids)
+	events, err := inspect.Read(ctx, c.cfg.DB, ids)
 	if err != nil {
 		return err
 	}
 	if len(events) == 0 {
-		return admin.ErrNotFound
+		return inspect.ErrNotFound
 	}
 	p.Question = "Nothing to resend"
 	p.Lead = "An event can be resent only to a subscriber of its type that has no outstanding delivery of it."
@@ -70,12 +71,12 @@ func (c *Console) explainNoRecipients(ctx context.Context, ids []int64, p *confi
 // resend queues the deliveries that the confirmation has named. A request that names no subscriber
 // at all, as from a script, reaches every subscriber of the events.
 func (c *Console) resend(ctx context.Context, s submission, parts []states.Part) (next string, err error) {
-	var resent admin.Resent
+	var resent actions.Resent
 	hasWholeEvent := slices.ContainsFunc(parts, func(part states.Part) bool { return part.Subscriber == "" })
 	if hasWholeEvent || s.subscriber != "" {
-		resent, err = admin.Resend(ctx, c.cfg.DB, eventIDs(parts), s.subscriber, s.order)
+		resent, err = actions.Resend(ctx, c.cfg.DB, eventIDs(parts), s.subscriber, s.order)
 	} else {
-		resent, err = admin.ResendParts(ctx, c.cfg.DB, parts, s.order)
+		resent, err = actions.ResendParts(ctx, c.cfg.DB, parts, s.order)
 	}
 	if err != nil {
 		return "", explainInterruption(err, resent.Parts)

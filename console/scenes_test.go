@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // scenes visit the pages whose texts are in the golden file. Each has a new database. A scene must
@@ -75,7 +75,7 @@ func playWorker(t *testing.T, r *transcript) {
 	r.record(t, "Its partitions", page, `">64 `)
 
 	r.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, missing_since) VALUES ('shop/sms', 'shop', now())`)
-	missing := problemOf(admin.ProblemMissing)
+	missing := problemOf(status.ProblemMissing)
 	page = await("subscriber?name=shop/sms", missing)
 	r.record(t, "A missing subscriber", page, missing)
 	r.record(t, "Its workers", page, `aria-labelledby="replicas"`)
@@ -229,7 +229,7 @@ func playReplayStart(t *testing.T, r *transcript) {
 
 func playReplay(t *testing.T, r *transcript) {
 	r.addReplay(t)
-	r.getPart(t, "", problemOf(admin.ProblemReplaying))
+	r.getPart(t, "", problemOf(status.ProblemReplaying))
 	r.getPart(t, "events?state=replayed&subscriber=mail", `class="list"`)
 }
 
@@ -281,7 +281,7 @@ func playScheduled(t *testing.T, r *transcript) {
 	r.post(t, form)
 
 	r.addScheduled(t)
-	r.getPart(t, "", problemOf(admin.ProblemOverdue))
+	r.getPart(t, "", problemOf(status.ProblemOverdue))
 	r.getPart(t, "", `class="scheduled-summary"`)
 	r.getPart(t, "scheduled", pager)
 	for _, path := range []string{"scheduled?overdue", "scheduled?overdue&key-prefix=k10", "scheduled?key=refused"} {

@@ -6,17 +6,18 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // scheduledPage lists the events that are scheduled for later.
 type scheduledPage struct {
 	layout
-	admin.ScheduledPage
-	Filter       admin.ScheduledFilter
-	Counts       admin.Scheduled
+	inspect.ScheduledPage
+	Filter       inspect.ScheduledFilter
+	Counts       status.Scheduled
 	Cancelled    bool   // whether the user has just cancelled an event
 	First, Later string // the URLs of the first and the next page
 	CLICommand   string // the equivalent CLI command
@@ -25,7 +26,7 @@ type scheduledPage struct {
 // scheduledEventPage shows one scheduled event, with its due time and payload.
 type scheduledEventPage struct {
 	layout
-	admin.ScheduledEvent
+	inspect.ScheduledEvent
 	Content           template.HTML // the formatted payload; empty if it is hidden
 	Attributes        template.HTML // hidden with the payload
 	CanRequestPayload bool
@@ -55,8 +56,8 @@ func (c *Console) showScheduled(w http.ResponseWriter, r *http.Request) error {
 		return c.showScheduledEvent(w, r, v.Get("key"))
 	}
 
-	f := admin.ScheduledFilter{KeyPrefix: v.Get("key-prefix"), Overdue: v.Has("overdue"), Limit: pageSize}
-	list, err := admin.PageScheduled(r.Context(), c.cfg.DB, f, v.Get("after"))
+	f := inspect.ScheduledFilter{KeyPrefix: v.Get("key-prefix"), Overdue: v.Has("overdue"), Limit: pageSize}
+	list, err := inspect.PageScheduled(r.Context(), c.cfg.DB, f, v.Get("after"))
 	if err != nil {
 		return explainScheduled(err)
 	}
@@ -92,7 +93,7 @@ func (c *Console) showScheduledEvent(w http.ResponseWriter, r *http.Request, key
 	mayAsk := c.cfg.Payloads == PayloadsAsked
 	asked := mayAsk && r.URL.Query().Get("payload") == "show"
 	withPayload := asked || c.cfg.Payloads == PayloadsShown
-	e, payload, err := admin.ShowScheduled(r.Context(), c.cfg.DB, key, withPayload)
+	e, payload, err := inspect.ShowScheduled(r.Context(), c.cfg.DB, key, withPayload)
 	if err != nil {
 		return explainScheduled(err)
 	}
@@ -121,13 +122,13 @@ func (c *Console) showScheduledEvent(w http.ResponseWriter, r *http.Request, key
 // returns other errors unchanged.
 func explainScheduled(err error) error {
 	switch {
-	case errors.Is(err, admin.ErrNotScheduled):
+	case errors.Is(err, inspect.ErrNotScheduled):
 		return &pageError{
 			status: http.StatusNotFound,
 			title:  "No event is scheduled under this key",
 			text:   "It may have been enqueued or cancelled.",
 		}
-	case errors.Is(err, admin.ErrInvalidCursor):
+	case errors.Is(err, inspect.ErrInvalidCursor):
 		return &pageError{
 			status: http.StatusBadRequest,
 			title:  "Invalid link",

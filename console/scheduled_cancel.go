@@ -7,14 +7,15 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
 // confirmCancel fills in the confirmation for cancelling a scheduled event.
 func (c *Console) confirmCancel(ctx context.Context, v url.Values, p *confirmPage) error {
-	e, _, err := admin.ShowScheduled(ctx, c.cfg.DB, v.Get("key"), false)
+	e, _, err := inspect.ShowScheduled(ctx, c.cfg.DB, v.Get("key"), false)
 	if err != nil {
 		return explainScheduled(err)
 	}
@@ -50,15 +51,15 @@ func (c *Console) cancelScheduled(ctx context.Context, s submission) (actionResu
 		return actionResult{}, errInvalidForm
 	}
 
-	err = admin.CancelScheduledEvent(ctx, c.cfg.DB, key, scheduledAt, s.order)
+	err = actions.CancelScheduledEvent(ctx, c.cfg.DB, key, scheduledAt, s.order)
 	switch {
-	case errors.Is(err, admin.ErrNotScheduled):
+	case errors.Is(err, inspect.ErrNotScheduled):
 		err = &pageError{
 			status: http.StatusConflict,
 			title:  "The event is no longer scheduled",
 			text:   nothingChanged + " It was enqueued meanwhile, or someone else has cancelled it.",
 		}
-	case errors.Is(err, admin.ErrRescheduled):
+	case errors.Is(err, inspect.ErrRescheduled):
 		err = &pageError{
 			status: http.StatusConflict,
 			title:  "The event was rescheduled meanwhile",

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 const scheduleReminder = `SELECT events.schedule('remind/bo@example.com', '2100-01-01Z', 'customer', 'bo@example.com', 'Reminder', '{"secret": 42}')`
@@ -57,7 +57,7 @@ func TestScheduledList(t *testing.T) {
 func (s *site) addFarScheduled(t *testing.T) {
 	t.Helper()
 	s.db.Exec(t, `INSERT INTO events.outbox_scheduled (key, due_at, aggregate_type, aggregate_id, event_type, payload)
-		SELECT i, '2100-01-01Z', 'order', gen_random_uuid(), 'Reminder', '{}' FROM generate_series(1, $1::int) i`, admin.LookAtMost)
+		SELECT i, '2100-01-01Z', 'order', gen_random_uuid(), 'Reminder', '{}' FROM generate_series(1, $1::int) i`, inspect.LookAtMost)
 	s.db.Exec(t, `SELECT events.schedule(k, '2200-01-01Z', 'order', 1, 'Reminder') FROM unnest('{far,farther}'::text[]) k`)
 }
 

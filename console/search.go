@@ -8,10 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/search"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // menusMaxAge is the cache lifetime of the overview on a search page. It can be long, because that
@@ -31,7 +32,7 @@ func parseSearch(v url.Values) search.Query {
 
 // searchLink returns the URL that starts a search at the newest event. consented is true if the
 // user has agreed that the payload search is logged.
-func searchLink(f admin.Filter, q search.Query, consented bool) string {
+func searchLink(f inspect.Filter, q search.Query, consented bool) string {
 	v := filterParams(f)
 	v["data"] = q.Data
 	if q.CorrelationID != "" {
@@ -44,7 +45,7 @@ func searchLink(f admin.Filter, q search.Query, consented bool) string {
 }
 
 // listCommand returns the CLI command that lists or searches from the start of page.
-func listCommand(f admin.Filter, q search.Query, page states.Page) string {
+func listCommand(f inspect.Filter, q search.Query, page states.Page) string {
 	line := "outbox events list" + filterFlags(f)
 	for _, condition := range q.Data {
 		line += words.Flag("data", condition)
@@ -60,12 +61,12 @@ func listCommand(f admin.Filter, q search.Query, page states.Page) string {
 }
 
 // search runs one step of a search, and returns the page's HTTP status. A step scans a limited
-// range of events, and links to the next step. This is the console's only call of [admin.Search].
+// range of events, and links to the next step. This is the console's only call of [inspect.Search].
 // It offers no action on all matches, because that would include events that no step has shown.
 //
 // A match reveals part of a payload, so a search in the data obeys [Config.Payloads]. A search for
 // a correlation id does not, because an event's page shows that id to every user.
-func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v url.Values) (int, error) {
+func (p *eventsPage) search(r *http.Request, c *Console, o *status.Overview, v url.Values) (int, error) {
 	page := states.Page{Limit: pageSize, Newest: true}
 	if id, err := strconv.ParseInt(v.Get("after"), 10, 64); err == nil {
 		page.After = &id
@@ -87,7 +88,7 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v ur
 		return http.StatusOK, nil
 	}
 
-	found, err := admin.Search(r.Context(), c.cfg.DB, p.Filter, p.Query, page)
+	found, err := inspect.Search(r.Context(), c.cfg.DB, p.Filter, p.Query, page)
 	if err != nil {
 		return 0, err
 	}
@@ -118,7 +119,7 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *admin.Overview, v ur
 
 // describeStep reports how many events a step found and how far back it searched. start is the URL
 // of the first step.
-func (p *eventsPage) describeStep(found admin.SearchResult, continued bool, start string) {
+func (p *eventsPage) describeStep(found inspect.SearchResult, continued bool, start string) {
 	p.Count = words.Count(int64(len(found.Events)))
 	p.Match = matchWords(len(found.Events))
 	p.EmptyTitle = "Nothing matches"

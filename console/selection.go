@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -29,16 +29,16 @@ type selection struct {
 }
 
 // statesFor lists the delivery states to which each action applies.
-var statesFor = map[admin.Verb][]states.State{
-	admin.VerbRetry:   {states.Retrying, states.Dead},
-	admin.VerbDiscard: {states.Dead},
-	admin.VerbPass:    {states.Retrying},
-	admin.VerbResend:  {states.Published},
+var statesFor = map[inspect.Verb][]states.State{
+	inspect.VerbRetry:   {states.Retrying, states.Dead},
+	inspect.VerbDiscard: {states.Dead},
+	inspect.VerbPass:    {states.Retrying},
+	inspect.VerbResend:  {states.Published},
 }
 
 // choose resolves the query parameters v to deliveries. It selects by error class or by event ids
 // if v has those parameters, and by filter otherwise.
-func (c *Console) choose(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {
+func (c *Console) choose(ctx context.Context, verb inspect.Verb, v url.Values) (selection, error) {
 	if v.Has("error-class") {
 		return c.chooseByError(ctx, verb, v)
 	}
@@ -57,21 +57,21 @@ func (c *Console) choose(ctx context.Context, verb admin.Verb, v url.Values) (se
 	return s, nil
 }
 
-func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {
+func (c *Console) chooseByFilter(ctx context.Context, verb inspect.Verb, v url.Values) (selection, error) {
 	f, err := parseActionFilter(v)
 	if err != nil {
 		return selection{}, &pageError{http.StatusBadRequest, "Invalid filter", err.Error()}
 	}
-	discardsWithdrawn := verb == admin.VerbDiscard && f.State == states.InWithdrawal
-	if !slices.Contains(statesFor[verb], f.State) && !discardsWithdrawn || verb == admin.VerbResend {
+	discardsWithdrawn := verb == inspect.VerbDiscard && f.State == states.InWithdrawal
+	if !slices.Contains(statesFor[verb], f.State) && !discardsWithdrawn || verb == inspect.VerbResend {
 		return selection{}, &pageError{
 			status: http.StatusBadRequest,
 			title:  "These events cannot be selected by a filter",
 			text:   "Select them one by one.",
 		}
 	}
-	f.IncludeWithdrawn = verb == admin.VerbDiscard
-	parts, err := admin.FindOldest(ctx, c.cfg.DB, f, maxActionParts)
+	f.IncludeWithdrawn = verb == inspect.VerbDiscard
+	parts, err := inspect.FindOldest(ctx, c.cfg.DB, f, maxActionParts)
 	if err != nil {
 		return selection{}, err
 	}
@@ -79,7 +79,7 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 	if len(s.parts) == maxActionParts {
 		s.limitedTo = "oldest"
 	}
-	if verb == admin.VerbRetry && f.State == states.Dead {
+	if verb == inspect.VerbRetry && f.State == states.Dead {
 		s.skipped, err = c.skippedByFilter(ctx, f)
 	}
 	if discardsWithdrawn {
@@ -92,8 +92,8 @@ func (c *Console) chooseByFilter(ctx context.Context, verb admin.Verb, v url.Val
 	return s, err
 }
 
-func (c *Console) chooseByError(ctx context.Context, verb admin.Verb, v url.Values) (selection, error) {
-	f := admin.Filter{State: states.State(v.Get("state")), Subscriber: v.Get("subscriber")}
+func (c *Console) chooseByError(ctx context.Context, verb inspect.Verb, v url.Values) (selection, error) {
+	f := inspect.Filter{State: states.State(v.Get("state")), Subscriber: v.Get("subscriber")}
 	if !slices.Contains(statesFor[verb], f.State) {
 		return selection{}, &pageError{
 			status: http.StatusBadRequest,
@@ -114,7 +114,7 @@ func (c *Console) chooseByError(ctx context.Context, verb admin.Verb, v url.Valu
 
 // partsByID returns the deliveries of the given events to which verb applies. If subscriber is not
 // empty, it returns only that subscriber's deliveries. It fails if any event has no such delivery.
-func (c *Console) partsByID(ctx context.Context, verb admin.Verb, ids []string, subscriber string) ([]states.Part, error) {
+func (c *Console) partsByID(ctx context.Context, verb inspect.Verb, ids []string, subscriber string) ([]states.Part, error) {
 	var parts []states.Part
 	for _, text := range ids {
 		id, err := parseEventID(text)
@@ -130,22 +130,22 @@ func (c *Console) partsByID(ctx context.Context, verb admin.Verb, ids []string, 
 	return parts, nil
 }
 
-func (c *Console) partsOf(ctx context.Context, verb admin.Verb, id int64, subscriber string) ([]states.Part, error) {
-	if verb == admin.VerbResend && subscriber == "" {
+func (c *Console) partsOf(ctx context.Context, verb inspect.Verb, id int64, subscriber string) ([]states.Part, error) {
+	if verb == inspect.VerbResend && subscriber == "" {
 		return []states.Part{{Event: id}}, nil // The caller looks up the recipients.
 	}
-	if verb == admin.VerbPass && subscriber != "" {
-		parts, err := admin.ChooseUndelivered(ctx, c.cfg.DB, []int64{id}, subscriber)
-		if mismatch, ok := errors.AsType[*admin.StateError](err); ok {
+	if verb == inspect.VerbPass && subscriber != "" {
+		parts, err := inspect.ChooseUndelivered(ctx, c.cfg.DB, []int64{id}, subscriber)
+		if mismatch, ok := errors.AsType[*inspect.StateError](err); ok {
 			return nil, &pageError{http.StatusConflict, errChanged.title, mismatch.Error() + ". " + nothingChanged}
 		}
 		return parts, err
 	}
 	var parts []states.Part
-	var mismatch *admin.StateError
+	var mismatch *inspect.StateError
 	for _, state := range statesFor[verb] {
-		found, err := admin.Choose(ctx, c.cfg.DB, []int64{id}, state, subscriber)
-		if other, ok := errors.AsType[*admin.StateError](err); ok {
+		found, err := inspect.Choose(ctx, c.cfg.DB, []int64{id}, state, subscriber)
+		if other, ok := errors.AsType[*inspect.StateError](err); ok {
 			mismatch = cmp.Or(mismatch, other)
 			continue
 		}

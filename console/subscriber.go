@@ -9,16 +9,17 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // subscriberPage shows one subscriber's lag, failures, event types and replicas.
 type subscriberPage struct {
 	layout
-	Status      *admin.SubscriberStatus
+	Status      *status.SubscriberStatus
 	Icon, State string
 	Notice      string
 	Warning     string // a problem of the whole outbox
@@ -29,7 +30,7 @@ type subscriberPage struct {
 	ChartStart  string // the time at the left edge of the charts
 	Failures    []failureTable
 	Subscribed  []string // the subscribed event types and patterns
-	Replicas    []admin.Replica
+	Replicas    []status.Replica
 }
 
 func subscriberLink(name string) string { return "subscriber?name=" + url.QueryEscape(name) }
@@ -40,7 +41,7 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	group := o.Groups[slices.IndexFunc(o.Groups, func(g admin.Group) bool { return g.Name == s.Group })]
+	group := o.Groups[slices.IndexFunc(o.Groups, func(g status.Group) bool { return g.Name == s.Group })]
 	summary := viewSubscriber(*s, o)
 	state, _ := subscriberState(s, o.At)
 	p := &subscriberPage{
@@ -59,7 +60,7 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	// Show the health of the whole outbox if the problems on this page may not explain it.
-	if o.Verdict == admin.Bad || o.Standby || o.Verdict == admin.Warn && len(o.Problems) == 0 {
+	if o.Verdict == status.Bad || o.Standby || o.Verdict == status.Warn && len(o.Problems) == 0 {
 		p.Warning = o.Headline + ". " + o.Summary
 	}
 	for _, problem := range o.Problems {
@@ -68,7 +69,7 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 
-	p.Subscribed, err = admin.SubscribedTypes(r.Context(), c.cfg.DB, s.Name)
+	p.Subscribed, err = inspect.SubscribedTypes(r.Context(), c.cfg.DB, s.Name)
 	if err != nil {
 		return explainUnknownSubscriber(err)
 	}
@@ -80,27 +81,27 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 }
 
 // concerns reports whether p affects the subscriber, its group, or the whole database.
-func concerns(p admin.Problem, s *admin.SubscriberStatus) bool {
+func concerns(p status.Problem, s *status.SubscriberStatus) bool {
 	if p.Subscriber != "" {
 		return p.Subscriber == s.Name
 	}
 	switch p.Kind {
-	case admin.ProblemFailing, admin.ProblemDead:
+	case status.ProblemFailing, status.ProblemDead:
 		return false // These sum up several subscribers. The page lists its own failures.
-	case admin.ProblemDown, admin.ProblemDiffering, admin.ProblemStuck, admin.ProblemAwaited,
-		admin.ProblemMarks, admin.ProblemWorker, admin.ProblemDegraded:
+	case status.ProblemDown, status.ProblemDiffering, status.ProblemStuck, status.ProblemAwaited,
+		status.ProblemMarks, status.ProblemWorker, status.ProblemDegraded:
 		return p.Group == s.Group // An empty name means the unnamed group here.
 	}
 	return p.Group == "" || p.Group == s.Group
 }
 
 // replicasServing returns the workers of g that run the subscriber, including standbys.
-func replicasServing(g admin.Group, subscriber string) []admin.Replica {
+func replicasServing(g status.Group, subscriber string) []status.Replica {
 	localName := groups.Local(g.Name, subscriber)
-	return slices.DeleteFunc(g.Replicas(), func(r admin.Replica) bool { return !slices.Contains(r.Subscribers, localName) })
+	return slices.DeleteFunc(g.Replicas(), func(r status.Replica) bool { return !slices.Contains(r.Subscribers, localName) })
 }
 
-func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
+func subscriberBacklog(s *status.SubscriberStatus, now time.Time) []tile {
 	lag := countTile("Lag", s.Name, states.Unpublished, s.Lacks, "events, excluding dead letters")
 	lag.State = states.Pending
 	age := tile{Name: "Oldest", State: lag.State, Href: lag.Href + "&order=oldest", Count: "none", None: true}
@@ -118,7 +119,7 @@ func subscriberBacklog(s *admin.SubscriberStatus, now time.Time) []tile {
 }
 
 func subscriberVitals(s subscriberRow) []vital {
-	var successes admin.Series
+	var successes status.Series
 	for i := range successes {
 		successes[i] = max(0, s.Calls.All[i]-s.Calls.Failed[i])
 	}
@@ -137,11 +138,11 @@ func subscriberVitals(s subscriberRow) []vital {
 // deliveriesLink returns the URL that lists the events in the given state for a subscriber. An
 // empty subscriber means any subscriber.
 func deliveriesLink(subscriber string, state states.State) string {
-	return "events?" + filterParams(admin.Filter{State: state, Subscriber: subscriber}).Encode()
+	return "events?" + filterParams(inspect.Filter{State: state, Subscriber: subscriber}).Encode()
 }
 
 // findSubscriber returns a recent overview, and a subscriber's entry in it.
-func (c *Console) findSubscriber(ctx context.Context, name string) (*admin.Overview, *admin.SubscriberStatus, error) {
+func (c *Console) findSubscriber(ctx context.Context, name string) (*status.Overview, *status.SubscriberStatus, error) {
 	// On a miss, bypass the cache: the subscriber may have registered only just now.
 	for _, maxAge := range []time.Duration{shortMaxAge, 0} {
 		o, err := c.overview.get(ctx, c.cfg.DB, maxAge)

@@ -7,13 +7,14 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // maxErrorClasses is the number of error classes that a subscriber's page shows for each state. An
-// error class groups the failures that have the same error: see [admin.ErrorClass].
+// error class groups the failures that have the same error: see [status.ErrorClass].
 const maxErrorClasses = 10
 
 // failureTable lists a subscriber's failures in one state, with a row for each error class.
@@ -28,15 +29,15 @@ type failureRow struct {
 	Error, Events, Href string
 }
 
-var onlyNewestFailures = "Only the newest failures are grouped by error, up to " + words.Count(admin.FailuresAtMost) + "."
+var onlyNewestFailures = "Only the newest failures are grouped by error, up to " + words.Count(status.FailuresAtMost) + "."
 
-func (c *Console) failureTables(ctx context.Context, s *admin.SubscriberStatus) ([]failureTable, error) {
+func (c *Console) failureTables(ctx context.Context, s *status.SubscriberStatus) ([]failureTable, error) {
 	var tables []failureTable
 	for _, state := range []states.State{states.Retrying, states.Dead} {
 		if s.Failures(state) == (states.Number{}) {
 			continue
 		}
-		classes, complete, err := admin.FailuresByError(ctx, c.cfg.DB, s.Name, state)
+		classes, complete, err := status.FailuresByError(ctx, c.cfg.DB, s.Name, state)
 		if err != nil {
 			return nil, err
 		}
@@ -68,7 +69,7 @@ func classQuery(subscriber string, state states.State, id string) string {
 
 // findClass returns the error class that the parameters of [classQuery] identify. complete is false
 // if only the newest failures were classified.
-func (c *Console) findClass(ctx context.Context, v url.Values) (class admin.ErrorClass, complete bool, err error) {
+func (c *Console) findClass(ctx context.Context, v url.Values) (class status.ErrorClass, complete bool, err error) {
 	state := states.State(v.Get("state"))
 	if v.Get("subscriber") == "" || state != states.Retrying && state != states.Dead {
 		return class, false, &pageError{
@@ -77,7 +78,7 @@ func (c *Console) findClass(ctx context.Context, v url.Values) (class admin.Erro
 			text:   "It needs a subscriber, and the state retrying or dead.",
 		}
 	}
-	classes, complete, err := admin.FailuresByError(ctx, c.cfg.DB, v.Get("subscriber"), state)
+	classes, complete, err := status.FailuresByError(ctx, c.cfg.DB, v.Get("subscriber"), state)
 	if err != nil {
 		return class, false, err
 	}
@@ -147,7 +148,7 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 		parts = parts[:pageSize]
 		p.Older = fmt.Sprintf("failures?%s&after=%d", self, parts[pageSize-1].Event)
 	}
-	events, err := admin.Read(r.Context(), c.cfg.DB, eventIDs(parts))
+	events, err := inspect.Read(r.Context(), c.cfg.DB, eventIDs(parts))
 	if err != nil {
 		return err
 	}

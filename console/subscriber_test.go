@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // rowLinks returns the first parameter of each row's link: an event's id, or a key.
@@ -51,8 +51,8 @@ func TestSubscriberPage(t *testing.T) {
 	if other := linkTo(t, s.shows(t, "catalogue"), ">search/index"); other != link {
 		t.Errorf("the overview leads to %s, the catalogue to %s", link, other)
 	}
-	down := problemOf(admin.ProblemDown)
-	paused := problemOf(admin.ProblemPaused)
+	down := problemOf(status.ProblemDown)
+	paused := problemOf(status.ProblemPaused)
 	wantOnlyDown := func(page string, isSearch bool) {
 		t.Helper()
 		if strings.Count(page, "data-kind=") != 1 || strings.Contains(element(t, page, down), "outbox group forget search") != isSearch {
@@ -97,7 +97,7 @@ func TestSubscriberPageNamesItsReplicas(t *testing.T) {
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, missing_since) VALUES ('shop/sms', 'shop', now())`)
 
 	wantNumbers(t, s.shows(t, "subscriber?name=shop/mail", "shop: mail"), `class="table replicas"`, "64")
-	wantAbsent(t, s.shows(t, "subscriber?name=shop/sms", problemOf(admin.ProblemMissing)), `class="table replicas"`)
+	wantAbsent(t, s.shows(t, "subscriber?name=shop/sms", problemOf(status.ProblemMissing)), `class="table replicas"`)
 }
 
 // One error text is a substring of another, and both occur in two states.
@@ -148,7 +148,7 @@ func TestFailuresByErrorLeadToExactlyTheirEvents(t *testing.T) {
 // addTooManyFailures adds more dead letters than the console groups, with 20 different errors.
 func (s *site) addTooManyFailures(t *testing.T) {
 	t.Helper()
-	s.addDelivered(t, "Paid", admin.FailuresAtMost+1)
+	s.addDelivered(t, "Paid", status.FailuresAtMost+1)
 	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name) VALUES ('mail');
 		INSERT INTO events.outbox_owed
 		SELECT id, 'mail', aggregate_type, aggregate_id, false, 1, (400 + id % 20) || ' refused', 'infinity' FROM events.outbox`)
@@ -158,7 +158,7 @@ func TestFailuresByErrorSayWhatTheyLeaveOut(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
 	s.addTooManyFailures(t)
-	limit := words.Count(admin.FailuresAtMost)
+	limit := words.Count(status.FailuresAtMost)
 	page := s.shows(t, "subscriber?name=mail")
 	wantNumbers(t, page, `<li class="more"`, "10", limit)
 	list := s.shows(t, linkTo(t, page, "401 refused"))

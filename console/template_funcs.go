@@ -9,9 +9,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // templateFuncs are the formatting functions that templates can call.
@@ -30,7 +30,7 @@ var templateFuncs = template.FuncMap{
 	"join":        strings.Join,
 	"newActionID": uuid.NewString,
 	"eventLink":   eventLink,
-	"verdictIcon": func(v admin.Verdict) template.HTML { return icon(verdictIcons[v]) },
+	"verdictIcon": func(v status.Verdict) template.HTML { return icon(verdictIcons[v]) },
 }
 
 // stateLabels holds the display name of each event state.
@@ -122,7 +122,7 @@ func icon(state any) template.HTML {
 type chartSeries struct {
 	class    string // the CSS class
 	outlined bool   // whether to draw a line on top of the filled area
-	values   *admin.Series
+	values   *status.Series
 }
 
 // chart renders the last hour as an SVG step chart. Later series are drawn over earlier ones.
@@ -136,7 +136,7 @@ func chart(label string, series ...chartSeries) template.HTML {
 
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg class="chart" viewBox="0 0 %d %g" preserveAspectRatio="none" role="img" aria-label="%[3]s"><title>%[3]s</title>`,
-		admin.RateMinutes, height, template.HTMLEscapeString(label))
+		status.RateMinutes, height, template.HTMLEscapeString(label))
 	for _, l := range series {
 		var steps strings.Builder
 		for i, v := range l.values {

@@ -4,10 +4,11 @@ import (
 	"context"
 	"slices"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // shownState is like e.State, but tells an event whose dead letters are all withdrawn from a
@@ -41,9 +42,9 @@ const howToGetBack = " To get those back, select them one by one, or use the com
 
 // skippedByFilter returns a sentence that counts the withdrawn matches of f, or "" if there are
 // none.
-func (c *Console) skippedByFilter(ctx context.Context, f admin.Filter) (string, error) {
+func (c *Console) skippedByFilter(ctx context.Context, f inspect.Filter) (string, error) {
 	f.State = states.InWithdrawal
-	n, complete, err := admin.Count(ctx, c.cfg.DB, f, admin.ProblemsAtMost)
+	n, complete, err := inspect.Count(ctx, c.cfg.DB, f, status.ProblemsAtMost)
 	if err != nil || n == 0 {
 		return "", err
 	}
@@ -52,7 +53,7 @@ func (c *Console) skippedByFilter(ctx context.Context, f admin.Filter) (string, 
 
 // warnOfWithdrawn warns if the operator has picked deliveries that are withdrawn.
 func (c *Console) warnOfWithdrawn(ctx context.Context, parts []states.Part, p *confirmPage) error {
-	withdrawn, err := admin.FindWithdrawals(ctx, c.cfg.DB, parts)
+	withdrawn, err := inspect.FindWithdrawals(ctx, c.cfg.DB, parts)
 	if len(withdrawn) > 0 {
 		p.Warnings = append(p.Warnings, "This sends "+words.Quantity(int64(len(withdrawn)), "event")+" that an operator has withdrawn.")
 	}

@@ -3,8 +3,9 @@ package console_test
 import (
 	"testing"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // addWithdrawn adds a delivered event, a dead letter, and two events that bo has withdrawn.
@@ -14,7 +15,7 @@ func (s *site) addWithdrawn(t *testing.T) {
 	s.add(t, "Paid", "published_at = now()")
 	s.add(t, "Paid", dead)
 	parts := []states.Part{{Event: s.add(t, "Wrong", ""), Subscriber: "mail"}, {Event: s.add(t, "Wrong", ""), Subscriber: "mail"}}
-	if _, err := admin.Withdraw(t.Context(), s.db.Pool, parts, admin.WithdrawOptions{Order: admin.Order{By: "bo"}}); err != nil {
+	if _, err := actions.Withdraw(t.Context(), s.db.Pool, parts, actions.WithdrawOptions{Order: actions.Order{By: "bo"}}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -25,8 +26,8 @@ func TestWithdrawnEvents(t *testing.T) {
 	s.addWithdrawn(t)
 
 	overview := s.shows(t, ".")
-	wantNumbers(t, element(t, overview, problemOf(admin.ProblemDead)), "<h2", "1")
-	wantNumbers(t, element(t, overview, problemOf(admin.ProblemWithdrawn)), "<h2", "2")
+	wantNumbers(t, element(t, overview, problemOf(status.ProblemDead)), "<h2", "1")
+	wantNumbers(t, element(t, overview, problemOf(status.ProblemWithdrawn)), "<h2", "2")
 	wantIn(t, s.shows(t, "event?id=3", `class="state withdrawn"`), `class="answer"`, " bo")
 	wantIn(t, s.shows(t, "events?state=dead", "events?state=withdrawn"), `class="why"`, " bo")
 	for _, path := range []string{"confirm?do=retry&state=dead", "confirm?do=replay&subscriber=mail&since=1h"} {
@@ -49,7 +50,7 @@ func (s *site) addReplay(t *testing.T) {
 	t.Helper()
 	s.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('mail', '{*}')")
 	s.addDelivered(t, "Paid", 2)
-	if _, err := admin.Replay(t.Context(), s.db.Pool, "mail", admin.ReplayOptions{}); err != nil {
+	if _, err := actions.Replay(t.Context(), s.db.Pool, "mail", actions.ReplayOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -58,6 +59,6 @@ func TestOverviewNamesAReplay(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
 	s.addReplay(t)
-	wantIn(t, s.shows(t, "."), problemOf(admin.ProblemReplaying), "outbox events pass --state replayed --subscriber mail")
+	wantIn(t, s.shows(t, "."), problemOf(status.ProblemReplaying), "outbox events pass --state replayed --subscriber mail")
 	wantNumbers(t, s.shows(t, "events?state=replayed&subscriber=mail"), listHead, "2")
 }

@@ -24,8 +24,11 @@ import (
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/auditfill"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -196,13 +199,13 @@ func TestRoles(t *testing.T) {
 			t.Error(err)
 		}
 		viewer := connectAs(t, server, database, "outbox_viewer", "")
-		equal(t, "cancelled", must(admin.CancelScheduled(ctx, operator, "a", "b", "c"))(t), []string{"c"})
+		equal(t, "cancelled", must(actions.CancelScheduled(ctx, operator, "a", "b", "c"))(t), []string{"c"})
 		exec(t, publisher, "SELECT events.schedule('seen', now() + '1h', 'order', 1, 'Reminder')")
-		seen := must(admin.PageScheduled(ctx, viewer, admin.ScheduledFilter{KeyPrefix: "seen"}, ""))(t).Events[0]
-		if err := admin.CancelScheduledEvent(ctx, operator, seen.Key, seen.ScheduledAt, admin.Order{}); err != nil {
+		seen := must(inspect.PageScheduled(ctx, viewer, inspect.ScheduledFilter{KeyPrefix: "seen"}, ""))(t).Events[0]
+		if err := actions.CancelScheduledEvent(ctx, operator, seen.Key, seen.ScheduledAt, actions.Order{}); err != nil {
 			t.Error(err)
 		}
-		listed := must(admin.ListScheduled(ctx, viewer, admin.ScheduledFilter{}))(t)
+		listed := must(inspect.ListScheduled(ctx, viewer, inspect.ScheduledFilter{}))(t)
 		batch := decoded[struct{ Moved int }](t, must(queries.MoveDue(ctx, eventsdb.MoveDueParams{Most: 1000}))(t)...)
 		if len(listed) != 1 || batch.Moved != 1 {
 			t.Errorf("listed %v and moved %d, want one scheduled event in both", listed, batch.Moved)
@@ -305,21 +308,21 @@ func TestRoles(t *testing.T) {
 		id := publish()
 		for _, role := range []string{"outbox_worker", "outbox_operator", "outbox_viewer"} {
 			conn := connectAs(t, server, database, role, "")
-			_, err := admin.Look(ctx, conn)
-			_, _, err2 := admin.Catalogue(ctx, conn)
-			_, err3 := admin.List(ctx, conn, admin.Filter{}, states.Page{Limit: 10})
-			d, err4 := admin.Show(ctx, conn, id)
-			_, err5 := admin.UnseenTypes(ctx, conn)
+			_, err := status.Look(ctx, conn)
+			_, _, err2 := status.Catalogue(ctx, conn)
+			_, err3 := inspect.List(ctx, conn, inspect.Filter{}, states.Page{Limit: 10})
+			d, err4 := inspect.Show(ctx, conn, id)
+			_, err5 := status.UnseenTypes(ctx, conn)
 			exec(t, conn, "SELECT * FROM events.outbox_failures")
 			if err := errors.Join(err, err2, err3, err4, err5); err != nil {
 				t.Errorf("%s reads the outbox: %v, want no error", role, err)
 				continue
 			}
-			if _, err := admin.LookAround(ctx, conn, d, 1, 1); err != nil {
+			if _, err := inspect.LookAround(ctx, conn, d, 1, 1); err != nil {
 				t.Errorf("%s reads an event's neighbours: %v, want no error", role, err)
 			}
-			if _, err := admin.Follow(ctx, conn, uuid.New()); !errors.Is(err, admin.ErrNoAction) {
-				t.Errorf("%s follows an unknown action: %v, want %v", role, err, admin.ErrNoAction)
+			if _, err := inspect.Follow(ctx, conn, uuid.New()); !errors.Is(err, inspect.ErrNoAction) {
+				t.Errorf("%s follows an unknown action: %v, want %v", role, err, inspect.ErrNoAction)
 			}
 		}
 	})
@@ -328,19 +331,19 @@ func TestRoles(t *testing.T) {
 		id := publish()
 		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id IN (%d, %d)", id, publish()))
 		found := func() []states.Part {
-			return must(admin.Find(ctx, operator, admin.Filter{State: states.Dead, NewerThan: time.Hour}))(t)
+			return must(inspect.Find(ctx, operator, inspect.Filter{State: states.Dead, NewerThan: time.Hour}))(t)
 		}
-		if _, err := admin.Show(ctx, operator, id); err != nil {
+		if _, err := inspect.Show(ctx, operator, id); err != nil {
 			t.Error(err)
 		}
-		if done, err := admin.Retry(ctx, operator, []states.Part{{Event: id}}, admin.Order{}); err != nil || done.Parts != 1 {
+		if done, err := actions.Retry(ctx, operator, []states.Part{{Event: id}}, actions.Order{}); err != nil || done.Parts != 1 {
 			t.Errorf("Retry = %+v, %v, want the one dead letter", done, err)
 		}
-		if n, err := admin.Discard(ctx, operator, found(), admin.CopyLines(io.Discard), admin.Order{}); err != nil || n == 0 {
+		if n, err := actions.Discard(ctx, operator, found(), admin.CopyLines(io.Discard), actions.Order{}); err != nil || n == 0 {
 			t.Errorf("Discard = %d, %v, want the dead letters", n, err)
 		}
 		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE id = %d", publish()))
-		if n, err := admin.Discard(ctx, operator, found(), admin.CopyTable(pgx.Identifier{"ops", "discarded"}), admin.Order{}); err != nil || n == 0 {
+		if n, err := actions.Discard(ctx, operator, found(), admin.CopyTable(pgx.Identifier{"ops", "discarded"}), actions.Order{}); err != nil || n == 0 {
 			t.Errorf("Discard into a table = %d, %v, want the new dead letter", n, err)
 		}
 		exec(t, owner, `INSERT INTO events.outbox OVERRIDING SYSTEM VALUE
@@ -355,43 +358,43 @@ func TestRoles(t *testing.T) {
 		// This onward row makes all events of the aggregate undelivered for the subscriber.
 		exec(t, owner, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 			SELECT id, 'analytics', aggregate_type, aggregate_id, true FROM events.outbox ORDER BY id LIMIT 1`)
-		if done, err := admin.Retry(ctx, operator, []states.Part{{Event: owed, Subscriber: "mail"}}, admin.Order{}); err != nil || done.Parts != 1 {
+		if done, err := actions.Retry(ctx, operator, []states.Part{{Event: owed, Subscriber: "mail"}}, actions.Order{}); err != nil || done.Parts != 1 {
 			t.Errorf("Retry = %+v, %v, want the one dead letter of mail", done, err)
 		}
-		if n, err := admin.Discard(ctx, operator, []states.Part{{Event: owed, Subscriber: "crm"}}, admin.CopyLines(io.Discard), admin.Order{}); err != nil || n != 1 {
+		if n, err := actions.Discard(ctx, operator, []states.Part{{Event: owed, Subscriber: "crm"}}, admin.CopyLines(io.Discard), actions.Order{}); err != nil || n != 1 {
 			t.Errorf("Discard = %d, %v, want the one dead letter of crm", n, err)
 		}
 		retrying := publish()
 		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE id = %d", retrying))
-		if n, err := admin.Pass(ctx, operator, []states.Part{{Event: retrying}}, admin.Order{}); err != nil || n != 1 {
+		if n, err := actions.Pass(ctx, operator, []states.Part{{Event: retrying}}, actions.Order{}); err != nil || n != 1 {
 			t.Errorf("Pass = %d, %v, want the one event in retry", n, err)
 		}
-		if n, err := admin.PassUndelivered(ctx, operator, []states.Part{{Event: publish(), Subscriber: "mail"}}, admin.Order{}); err != nil || n != 1 {
+		if n, err := actions.PassUndelivered(ctx, operator, []states.Part{{Event: publish(), Subscriber: "mail"}}, actions.Order{}); err != nil || n != 1 {
 			t.Errorf("PassUndelivered = %d, %v, want the one pending event", n, err)
 		}
-		if _, err := admin.Resend(ctx, operator, []int64{owed}, "", admin.Order{}); err != nil {
+		if _, err := actions.Resend(ctx, operator, []int64{owed}, "", actions.Order{}); err != nil {
 			t.Error(err)
 		}
-		if _, err := admin.Pause(ctx, operator, "mail", admin.Order{}); err != nil {
+		if _, err := actions.Pause(ctx, operator, "mail", actions.Order{}); err != nil {
 			t.Error(err)
 		}
-		if err := admin.Resume(ctx, operator, "mail", admin.Order{}); err != nil {
+		if err := actions.Resume(ctx, operator, "mail", actions.Order{}); err != nil {
 			t.Error(err)
 		}
 		exec(t, owner, "INSERT INTO events.outbox_subscriber (name) VALUES ('late')")
-		if _, err := admin.Replay(ctx, operator, "late", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)}); err != nil {
+		if _, err := actions.Replay(ctx, operator, "late", actions.ReplayOptions{Since: time.Now().Add(-time.Hour)}); err != nil {
 			t.Error(err)
 		}
-		if err := admin.Rename(ctx, operator, "late", "later"); err != nil {
+		if err := actions.Rename(ctx, operator, "late", "later"); err != nil {
 			t.Error(err)
 		}
-		if err := admin.Forget(ctx, operator, "later"); err != nil {
+		if err := actions.Forget(ctx, operator, "later"); err != nil {
 			t.Error(err)
 		}
-		must(admin.RenameGroup(ctx, operator, "", "billing"))(t)
-		must(admin.RenameGroup(ctx, operator, "billing", ""))(t)
+		must(actions.RenameGroup(ctx, operator, "", "billing"))(t)
+		must(actions.RenameGroup(ctx, operator, "billing", ""))(t)
 		must(eventsdb.New(operator).LossOf(ctx, eventsdb.LossOfParams{Names: []string{"mail"}}))(t)
-		if err := admin.ForgetGroup(ctx, operator, ""); err != nil {
+		if err := actions.ForgetGroup(ctx, operator, ""); err != nil {
 			t.Error(err)
 		}
 		if _, err := migrations.Status(ctx, operator.Config()); err != nil {
@@ -435,7 +438,7 @@ func TestRoles(t *testing.T) {
 		if _, err := queries.SchemaVersion(ctx); err != nil {
 			t.Error(err)
 		}
-		if _, err := admin.List(ctx, viewer, admin.Filter{}, states.Page{Limit: 10}); err != nil {
+		if _, err := inspect.List(ctx, viewer, inspect.Filter{}, states.Page{Limit: 10}); err != nil {
 			t.Error(err)
 		}
 		appeared := must(queries.AppearedEvents(ctx, eventsdb.AppearedEventsParams{FirstIds: []int64{id}, LastIds: []int64{id}, PageSize: 10}))(t)

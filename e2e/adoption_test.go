@@ -12,6 +12,10 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -47,7 +51,7 @@ func (p *programs) giveUp(where string) {
 // deadLetters returns the dead letters, of which there must be n.
 func (p *programs) deadLetters(n int) []admin.Part {
 	p.t.Helper()
-	parts, err := admin.Find(p.t.Context(), p.db.Pool, admin.Filter{State: admin.Dead})
+	parts, err := inspect.Find(p.t.Context(), p.db.Pool, inspect.Filter{State: admin.Dead})
 	if err != nil {
 		p.t.Fatalf("find the dead letters: %v", err)
 	}
@@ -59,7 +63,7 @@ func (p *programs) deadLetters(n int) []admin.Part {
 
 func (p *programs) retirePoller() {
 	p.t.Helper()
-	err := admin.Forget(p.t.Context(), p.db.Pool, admin.OwnPoller)
+	err := actions.Forget(p.t.Context(), p.db.Pool, groups.OwnPoller)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -74,7 +78,7 @@ func TestAdoptedDeadLettersStayDead(t *testing.T) {
 	billing := p.start(outbox.Config{Group: "billing"}, "billing=Paid")
 	p.retirePoller()
 	search := p.start(outbox.Config{Group: "search", Since: time.Now().AddDate(0, 0, -30)}, "search=Paid")
-	replayed, err := admin.Replay(t.Context(), p.db.Pool, "billing/billing", admin.ReplayOptions{Since: time.Now().AddDate(0, 0, -30)})
+	replayed, err := actions.Replay(t.Context(), p.db.Pool, "billing/billing", actions.ReplayOptions{Since: time.Now().AddDate(0, 0, -30)})
 	if err != nil {
 		t.Fatalf("replay: %v", err)
 	}
@@ -89,7 +93,7 @@ func TestAdoptedDeadLettersStayDead(t *testing.T) {
 	p.exactly("search", 1)
 	p.rows(3, untouchedDead)
 
-	retried, err := admin.Retry(t.Context(), p.db.Pool, p.deadLetters(3), admin.Order{})
+	retried, err := actions.Retry(t.Context(), p.db.Pool, p.deadLetters(3), actions.Order{})
 	if err != nil {
 		t.Fatalf("retry: %v", err)
 	}
@@ -110,7 +114,7 @@ func TestAdoptedDeadLettersStayDead(t *testing.T) {
 
 func TestPilotLeavesEventsToThePoller(t *testing.T) {
 	p := adopted(t)
-	overview, err := admin.Look(t.Context(), p.db.Pool)
+	overview, err := status.Look(t.Context(), p.db.Pool)
 	if err != nil || !strings.Contains(overview.Headline, "your own poller") {
 		t.Fatalf("status says %+v, error %v", overview, err)
 	}
@@ -119,7 +123,7 @@ func TestPilotLeavesEventsToThePoller(t *testing.T) {
 	drains(t, newDrainerOf(t, outbox.Config{DatabaseURL: p.db.URL, Group: "support"}, "Ticket"), 1, 0)
 	p.rows(6, "published_at IS NULL AND next_retry_at IS NULL AND NOT EXISTS (SELECT FROM events.outbox_owed)")
 	p.start(outbox.Config{Group: "support"}, "tickets=Ticket")
-	if down := p.problems(admin.ProblemDown); len(down) > 0 {
+	if down := p.problems(status.ProblemDown); len(down) > 0 {
 		t.Errorf("the poller counts as a group that is down: %+v", down)
 	}
 
@@ -153,7 +157,7 @@ func TestUnnamedWorkerRetiresThePoller(t *testing.T) {
 
 	// Naming the group leaves all dead letters dead, including the one whose type it does not
 	// subscribe to.
-	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "billing")
+	_, err := actions.RenameGroup(t.Context(), p.db.Pool, "", "billing")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/tempdb/aged"
 )
 
@@ -55,7 +57,7 @@ var agedScenarios = []agedScenario{
 		var id int64
 		o.must(operator.QueryRow(o.t.Context(), `SELECT min(outbox_id) FROM events.outbox_owed
 			WHERE subscriber = 'search/index' AND next_retry_at = 'infinity'`).Scan(&id))
-		_, err := admin.Retry(o.t.Context(), operator, []admin.Part{{Event: id, Subscriber: "search/index"}}, admin.Order{})
+		_, err := actions.Retry(o.t.Context(), operator, []admin.Part{{Event: id, Subscriber: "search/index"}}, actions.Order{})
 		o.must(err)
 		o.await(agedDelivery{"search", "index", id}, 1)
 	}},
@@ -63,12 +65,12 @@ var agedScenarios = []agedScenario{
 		id := o.publish(aged.Placed)
 		o.drainAll()
 		o.startAll()
-		_, err := admin.Replay(o.t.Context(), o.connect(), "billing/ledger", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
+		_, err := actions.Replay(o.t.Context(), o.connect(), "billing/ledger", actions.ReplayOptions{Since: time.Now().Add(-time.Hour)})
 		o.must(err)
 		o.await(agedDelivery{"billing", "ledger", id}, 2)
 	}},
 	{"status", 0, func(o *oldOutbox) {
-		overview, err := admin.Look(o.t.Context(), o.connect())
+		overview, err := status.Look(o.t.Context(), o.connect())
 		o.must(err)
 		if overview.Pending != 0 || overview.Dead == 0 {
 			o.t.Errorf("status counts %d pending events and %d dead letters", overview.Pending, overview.Dead)

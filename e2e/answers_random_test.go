@@ -9,6 +9,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 var answerSeeds = flag.Int("answer-seeds", 1, "how many histories TestAnswersAreNeverFalse plays")
@@ -37,12 +39,12 @@ func (h *randomHistory) deploy(program int) {
 func (h *randomHistory) operate(program int) {
 	ctx := h.t.Context()
 	subscriber := groups.Stored(h.groups[program], h.oneOf(randomSubscribers[program]...))
-	_, err := admin.Resend(ctx, h.db.Pool, nil, subscriber, admin.Order{})
-	if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown {
+	_, err := actions.Resend(ctx, h.db.Pool, nil, subscriber, actions.Order{})
+	if _, unknown := errors.AsType[*inspect.UnknownSubscriberError](err); unknown {
 		return
 	}
 	h.must(err)
-	dead, err := admin.Find(ctx, h.db.Pool, admin.Filter{State: admin.Dead})
+	dead, err := inspect.Find(ctx, h.db.Pool, inspect.Filter{State: admin.Dead})
 	h.must(err)
 	dead = dead[h.random.IntN(len(dead)+1)/2:]
 	id := 1 + h.random.Int64N(h.events)
@@ -58,10 +60,10 @@ func (h *randomHistory) operate(program int) {
 	case "replay":
 		h.replayFrom(subscriber, id)
 	case "forget":
-		h.must(admin.Forget(ctx, h.db.Pool, subscriber))
+		h.must(actions.Forget(ctx, h.db.Pool, subscriber))
 	case "regroup":
 		to := map[string]string{"": "shop", "shop": "", "relay": "sink", "sink": "relay"}[h.groups[program]]
-		_, err := admin.RenameGroup(ctx, h.db.Pool, h.groups[program], to)
+		_, err := actions.RenameGroup(ctx, h.db.Pool, h.groups[program], to)
 		h.must(err)
 		h.groups[program] = to
 	}

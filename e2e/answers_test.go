@@ -14,7 +14,9 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/migrations"
 )
@@ -64,8 +66,8 @@ func (p *programs) runOnce(group string, subscriptions ...string) {
 // checkedOutcomes returns an event's outcomes, and fails if one contradicts what the handlers saw.
 func (p *programs) checkedOutcomes(id int64) []delivery.Outcome {
 	p.t.Helper()
-	d, err := admin.Show(p.t.Context(), p.db.Pool, id)
-	if errors.Is(err, admin.ErrNotFound) {
+	d, err := inspect.Show(p.t.Context(), p.db.Pool, id)
+	if errors.Is(err, inspect.ErrNotFound) {
 		return nil
 	}
 	p.must(err)
@@ -103,19 +105,19 @@ func (p *programs) answers(subscriber, want string) {
 
 func (p *programs) discard(parts ...states.Part) {
 	p.t.Helper()
-	_, err := admin.Discard(p.t.Context(), p.db.Pool, parts, admin.CopyTable(admin.Discarded), admin.Order{})
+	_, err := actions.Discard(p.t.Context(), p.db.Pool, parts, admin.CopyTable(admin.Discarded), actions.Order{})
 	p.must(err)
 }
 
 func (p *programs) redrive(parts ...states.Part) {
 	p.t.Helper()
-	_, err := admin.Retry(p.t.Context(), p.db.Pool, parts, admin.Order{})
+	_, err := actions.Retry(p.t.Context(), p.db.Pool, parts, actions.Order{})
 	p.must(err)
 }
 
 func (p *programs) resend(subscriber string, ids ...int64) {
 	p.t.Helper()
-	_, err := admin.Resend(p.t.Context(), p.db.Pool, ids, subscriber, admin.Order{})
+	_, err := actions.Resend(p.t.Context(), p.db.Pool, ids, subscriber, actions.Order{})
 	p.must(err)
 }
 
@@ -124,7 +126,7 @@ func (p *programs) replayFrom(subscriber string, id int64) {
 	p.t.Helper()
 	var since time.Time
 	p.must(p.db.Pool.QueryRow(p.t.Context(), "SELECT COALESCE(min(occurred_at), now()) FROM events.outbox WHERE id >= $1", id).Scan(&since))
-	_, err := admin.Replay(p.t.Context(), p.db.Pool, subscriber, admin.ReplayOptions{Since: since})
+	_, err := actions.Replay(p.t.Context(), p.db.Pool, subscriber, actions.ReplayOptions{Since: since})
 	p.must(err)
 }
 
@@ -158,7 +160,7 @@ func TestAnswersAcrossDeploys(t *testing.T) {
 			p.emit("Paid")
 			run("mail=Placed")
 			p.answers(mail, "D-DDxDo")
-			_, err := admin.ForgetAwaited(t.Context(), p.db.Pool, c.group, "", nil)
+			_, err := actions.ForgetAwaited(t.Context(), p.db.Pool, c.group, "", nil)
 			p.must(err)
 
 			run("mail=P*")
@@ -207,7 +209,7 @@ func TestAnswersAfterARollingDeploy(t *testing.T) {
 			standby := p.start(cfg, d.new...)
 			p.emit("Paid")
 			p.allPublished()
-			meanwhile, err := admin.Show(t.Context(), p.db.Pool, 2)
+			meanwhile, err := inspect.Show(t.Context(), p.db.Pool, 2)
 			p.must(err)
 			waits := func(o delivery.Outcome) bool {
 				return o.Subscriber == groups.Stored(d.group, d.gains) && o.Answer == delivery.Outstanding
@@ -239,15 +241,15 @@ func TestAnswersForDeadLettersInRows(t *testing.T) {
 	p.runOnce("", "mail=Paid", "late=Paid")
 	p.answers("late", "----")
 	p.discard(p.deadLetters(1)...)
-	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "shop")
+	_, err := actions.RenameGroup(t.Context(), p.db.Pool, "", "shop")
 	p.must(err)
 	p.emit("Paid")
 	p.runOnce("shop", "mail=Paid", "late=Paid")
 	p.answers("shop/mail", "x?DxD")
 
-	_, err = admin.RenameGroup(t.Context(), p.db.Pool, "shop", "")
+	_, err = actions.RenameGroup(t.Context(), p.db.Pool, "shop", "")
 	p.must(err)
-	p.must(admin.Rename(t.Context(), p.db.Pool, "mail", "renamed/mail"))
+	p.must(actions.Rename(t.Context(), p.db.Pool, "mail", "renamed/mail"))
 	p.answers("renamed/mail", "x?DxD")
 	p.answers("late", "----D")
 }
@@ -262,10 +264,10 @@ func TestAnswersForMissingAndForgottenSubscribers(t *testing.T) {
 	p.runOnce("", "all=*", "mail=Paid")
 	p.answers("mail", "DD-")
 
-	p.must(admin.Forget(t.Context(), p.db.Pool, "mail"))
+	p.must(actions.Forget(t.Context(), p.db.Pool, "mail"))
 	p.emit("Paid")
 	p.runOnce("", "all=*")
-	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "shop")
+	_, err := actions.RenameGroup(t.Context(), p.db.Pool, "", "shop")
 	p.must(err)
 	p.emit("Paid")
 	p.runOnce("shop", "all=*", "mail=Paid")
@@ -279,7 +281,7 @@ func TestAnswersForADeadLetterThatWasPassed(t *testing.T) {
 	p.emit("Odd")
 	p.runOnce("", "all=*!")
 	p.runOnce("", "other=Paid")
-	_, err := admin.RenameGroup(t.Context(), p.db.Pool, "", "shop")
+	_, err := actions.RenameGroup(t.Context(), p.db.Pool, "", "shop")
 	p.must(err)
 	p.answers("shop/mail", "o")
 	p.runOnce("shop", "other=Paid", "mail=Paid")
@@ -289,7 +291,7 @@ func TestAnswersForADeadLetterThatWasPassed(t *testing.T) {
 func TestAnswersForAnAdoptedTable(t *testing.T) {
 	p := adopted(t)
 	p.runOnce("shop", "mail=Paid")
-	p.answers(admin.OwnPoller, "?oo")
+	p.answers(groups.OwnPoller, "?oo")
 	p.retirePoller()
 	p.answers("shop/mail", "?o-")
 	p.redrive(states.Part{Event: 2})

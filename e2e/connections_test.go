@@ -16,10 +16,10 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -73,7 +73,7 @@ func TestPoolOfAService(t *testing.T) {
 			if err := errors.Join(w.Check(t.Context()), w.stop()); err != nil || strings.Contains(w.log.String(), "_failing") {
 				t.Errorf("error %v", err)
 			}
-			if o, err := admin.Look(t.Context(), pool); err != nil || o.Rates.LastAt.IsZero() {
+			if o, err := status.Look(t.Context(), pool); err != nil || o.Rates.LastAt.IsZero() {
 				t.Errorf("overview %+v, error %v", o, err)
 			}
 		})

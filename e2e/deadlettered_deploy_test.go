@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/worker/sampler"
 )
 
 // watchedDeploy runs versions of a service, and records the signals from which alerts are derived.
@@ -153,7 +154,7 @@ func TestDeployReportsNoDeadLetters(t *testing.T) {
 func (d *watchedDeploy) sampleDead(group string) int64 {
 	var backlog admin.Backlog
 	err := pgx.BeginFunc(d.t.Context(), d.db.Pool, func(tx pgx.Tx) (err error) {
-		backlog, err = admin.CountGroupBacklog(d.t.Context(), tx, group)
+		backlog, err = sampler.Count(d.t.Context(), tx, group)
 		return err
 	})
 	expect.NoError(d.t, err)

@@ -9,6 +9,8 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 // asSink makes a handler count as a sink.
@@ -133,17 +135,17 @@ func TestReplayOfAnUnhandledReceivedEvent(t *testing.T) {
 
 			events, handler := collect()
 			startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { _ = w.Subscribe(types, "in", handler) })
-			_, err := admin.Replay(t.Context(), db.Pool, defaultGroup+"/in", admin.ReplayOptions{})
+			_, err := actions.Replay(t.Context(), db.Pool, defaultGroup+"/in", actions.ReplayOptions{})
 			expect.NoError(t, err)
-			_, err = admin.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1, Subscriber: "relay/out"}}, admin.Order{})
+			_, err = actions.Retry(t.Context(), db.Pool, []admin.Part{{Event: 1, Subscriber: "relay/out"}}, actions.Order{})
 			expect.NoError(t, err)
 			startRelay(t, db)
 			expect.Equal(t, "the replayed event", receive(t, events).ID, 1)
 			awaitFailures(t, db, 1, "dead AND last_error LIKE '%this subscriber skips OrderPaid%'")
 
-			parts, err := admin.Find(t.Context(), db.Pool, admin.Filter{State: admin.Dead, ErrorContains: "a retry does not reach"})
+			parts, err := inspect.Find(t.Context(), db.Pool, inspect.Filter{State: admin.Dead, ErrorContains: "a retry does not reach"})
 			expect.NoError(t, err)
-			_, err = admin.Discard(t.Context(), db.Pool, parts, admin.CopyTable(admin.Discarded), admin.Order{})
+			_, err = actions.Discard(t.Context(), db.Pool, parts, admin.CopyTable(admin.Discarded), actions.Order{})
 			expect.NoError(t, err)
 			awaitFailures(t, db, 0, "true")
 		})

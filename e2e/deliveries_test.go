@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -97,7 +97,7 @@ func TestWorkerOfSchema10StillRuns(t *testing.T) {
 		if startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single, Group: unnamed}, subscribeByName("a", "b")).Health().Owner {
 			t.Fatal("two workers own the outbox")
 		}
-		if workers, err := admin.FindWorkers(t.Context(), db.Pool); err != nil || len(workers.Owners) != 1 {
+		if workers, err := status.FindWorkers(t.Context(), db.Pool); err != nil || len(workers.Owners) != 1 {
 			t.Errorf("operators see %+v, %v", workers, err)
 		}
 		failInPart(t, db, 1, inRetry, "('a', false)")

@@ -17,6 +17,8 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/documented"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/migrations"
 )
@@ -399,16 +401,16 @@ func (f *forwarding) testWayBack(worker *running, progress func()) {
 	f.expect(0, "events lost on the way back", "SELECT old_id FROM first_move EXCEPT SELECT old_id FROM handled")
 	f.expect(0, "repeats of events that had published_at",
 		repeatedRows+" EXCEPT SELECT old_id FROM first_move WHERE published_at IS NULL")
-	pgtest.Eventually(f.t, func() error { return admin.ForgetGroup(f.t.Context(), f.db.Pool, defaultGroup) })
+	pgtest.Eventually(f.t, func() error { return actions.ForgetGroup(f.t.Context(), f.db.Pool, defaultGroup) })
 }
 
 // testSecondMove forwards again, to a worker that handles every type.
 func (f *forwarding) testSecondMove(stopPublishing func()) {
-	unwanted, err := admin.Find(f.t.Context(), f.db.Pool, admin.Filter{State: admin.Dead})
+	unwanted, err := inspect.Find(f.t.Context(), f.db.Pool, inspect.Filter{State: admin.Dead})
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	if _, err := admin.Discard(f.t.Context(), f.db.Pool, unwanted, admin.CopyTable(admin.Discarded), admin.Order{}); err != nil {
+	if _, err := actions.Discard(f.t.Context(), f.db.Pool, unwanted, admin.CopyTable(admin.Discarded), actions.Order{}); err != nil {
 		f.t.Fatal(err)
 	}
 	startWorker(f.t, outbox.Config{DatabaseURL: f.db.URL, BeginNow: true}, func(w *outbox.Worker) {

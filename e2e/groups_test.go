@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // programs starts workers on one database, and records the events that their subscribers receive.
@@ -84,13 +84,13 @@ func (p *programs) allPublished() {
 }
 
 // problems returns the problems of a kind that `outbox status` shows.
-func (p *programs) problems(kind admin.ProblemKind) []admin.Problem {
+func (p *programs) problems(kind status.ProblemKind) []status.Problem {
 	p.t.Helper()
-	overview, err := admin.Look(p.t.Context(), p.db.Pool)
+	overview, err := status.Look(p.t.Context(), p.db.Pool)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	return slices.DeleteFunc(overview.Problems, func(problem admin.Problem) bool { return problem.Kind != kind })
+	return slices.DeleteFunc(overview.Problems, func(problem status.Problem) bool { return problem.Kind != kind })
 }
 
 // gotInOrder stops a worker once a subscriber has n events, and checks that it got each once.

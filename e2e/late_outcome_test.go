@@ -11,11 +11,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 // A replica stalls in a call, and another replica of the same release delivers the event. An
@@ -45,9 +45,9 @@ func TestLateOutcomeKeepsAnOperatorsRequest(t *testing.T) {
 
 					var err error
 					if request == "resend" {
-						_, err = admin.Resend(t.Context(), db.Pool, []int64{1}, subscriber, admin.Order{})
+						_, err = actions.Resend(t.Context(), db.Pool, []int64{1}, subscriber, actions.Order{})
 					} else {
-						_, err = admin.Replay(t.Context(), db.Pool, subscriber, admin.ReplayOptions{})
+						_, err = actions.Replay(t.Context(), db.Pool, subscriber, actions.ReplayOptions{})
 					}
 					if err != nil {
 						t.Fatal(err)

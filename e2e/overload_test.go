@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 var overloadEvents = flag.Int("overload.events", 300, "the backlog of TestManySubscribersFailTogether")
@@ -106,7 +107,7 @@ func TestStatementsShrinkAfterTimeouts(t *testing.T) {
 			p.once("shop", "a")
 			p.got = got{}
 			limit(p, "INSERT", "outbox_owed", "NEW")
-			_, err := admin.Replay(p.t.Context(), p.db.Pool, "shop/a", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
+			_, err := actions.Replay(p.t.Context(), p.db.Pool, "shop/a", actions.ReplayOptions{Since: time.Now().Add(-time.Hour)})
 			if err != nil {
 				p.t.Fatal(err)
 			}

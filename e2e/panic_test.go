@@ -12,6 +12,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -39,7 +40,7 @@ func TestStackOfAPanic(t *testing.T) {
 	})
 	awaitFailures(t, p.db, 3, "retry_count = 1")
 	p.stop(w)
-	d, err := admin.Show(t.Context(), p.db.Pool, 1)
+	d, err := inspect.Show(t.Context(), p.db.Pool, 1)
 	p.must(err)
 	if len(d.Failures) != 3 {
 		t.Fatalf("failures: %+v", d.Failures)
@@ -69,7 +70,7 @@ func testFreeFailureIsNoAttempt(t *testing.T, group string) {
 	p.emit("Bad")
 	awaitFailures(t, p.db, 1, "retry_count = 1")
 	p.stop(w)
-	d, err := admin.Show(t.Context(), p.db.Pool, 1)
+	d, err := inspect.Show(t.Context(), p.db.Pool, 1)
 	p.must(err)
 	if d.Attempts != 1 || len(d.Failures) != 2 || !d.Failures[0].Free || d.Failures[1].Free {
 		t.Errorf("%d attempts, and failures %+v", d.Attempts, d.Failures)

@@ -16,7 +16,9 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -264,10 +266,10 @@ func (s *passScene) stop()         { s.must(s.worker.stop()) }
 func (s *passScene) pass(id int64) { s.passIn(s.db.Pool, id) }
 
 func (s *passScene) passIn(db admin.DB, id int64) {
-	parts, err := admin.ChooseUndelivered(s.t.Context(), db, []int64{id}, s.mail)
+	parts, err := inspect.ChooseUndelivered(s.t.Context(), db, []int64{id}, s.mail)
 	s.must(err)
 	for _, want := range []int{1, 0} {
-		n, err := admin.PassUndelivered(s.t.Context(), db, parts, admin.Order{})
+		n, err := actions.PassUndelivered(s.t.Context(), db, parts, actions.Order{})
 		if err != nil || n != want {
 			s.t.Fatalf("passed %d, want %d: %v", n, want, err)
 		}
@@ -275,13 +277,13 @@ func (s *passScene) passIn(db admin.DB, id int64) {
 }
 
 func (s *passScene) pause() {
-	_, err := admin.Pause(s.t.Context(), s.db.Pool, s.mail, admin.Order{})
+	_, err := actions.Pause(s.t.Context(), s.db.Pool, s.mail, actions.Order{})
 	s.must(err)
 	s.worker.waitForLog("subscriber_paused")
 }
 
 func (s *passScene) resume() {
-	err := admin.Resume(s.t.Context(), s.db.Pool, s.mail, admin.Order{})
+	err := actions.Resume(s.t.Context(), s.db.Pool, s.mail, actions.Order{})
 	s.must(err)
 }
 
@@ -289,7 +291,7 @@ func (s *passScene) resume() {
 func (s *passScene) replay() {
 	eventually(s.t, s.db.Pool, 4, "published_at IS NOT NULL")
 	s.stop()
-	_, err := admin.Replay(s.t.Context(), s.db.Pool, s.mail, admin.ReplayOptions{})
+	_, err := actions.Replay(s.t.Context(), s.db.Pool, s.mail, actions.ReplayOptions{})
 	s.must(err)
 }
 
@@ -318,22 +320,22 @@ func (s *passScene) fail(id int64) {
 func (s *passScene) await(id int64, state states.State) (parts []states.Part) {
 	s.t.Helper()
 	pgtest.Eventually(s.t, func() (err error) {
-		parts, err = admin.Choose(s.t.Context(), s.db.Pool, []int64{id}, state, s.mail)
+		parts, err = inspect.Choose(s.t.Context(), s.db.Pool, []int64{id}, state, s.mail)
 		return err
 	})
 	return parts
 }
 
 func (s *passScene) retry(id int64, state states.State) {
-	_, err := admin.Retry(s.t.Context(), s.db.Pool, s.await(id, state), admin.Order{})
+	_, err := actions.Retry(s.t.Context(), s.db.Pool, s.await(id, state), actions.Order{})
 	s.must(err)
 }
 
-// answer waits until admin.Show gives an answer for the delivery of event 2.
+// answer waits until inspect.Show gives an answer for the delivery of event 2.
 func (s *passScene) answer(want delivery.Answer) {
 	s.t.Helper()
 	pgtest.Eventually(s.t, func() error {
-		d, err := admin.Show(s.t.Context(), s.db.Pool, 2)
+		d, err := inspect.Show(s.t.Context(), s.db.Pool, 2)
 		s.must(err)
 		if !slices.ContainsFunc(d.Outcomes, func(o delivery.Outcome) bool { return o.Subscriber == s.mail && o.Answer == want }) {
 			return fmt.Errorf("got %+v, want %s", d.Outcomes, want)

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 func TestPooledGroups(t *testing.T) {
@@ -42,7 +42,7 @@ func TestPooledGroups(t *testing.T) {
 		t.Errorf("%+v, %v", h, err)
 	}
 	direct := startWorker(t, outbox.Config{Pool: db.Pool, Group: "billing"}, subscribe)
-	if w, err := admin.FindWorkers(t.Context(), db.Pool); err != nil || len(w.Owners) != 2 || w.Standbys != 1 || w.BlockedBy != nil {
+	if w, err := status.FindWorkers(t.Context(), db.Pool); err != nil || len(w.Owners) != 2 || w.Standbys != 1 || w.BlockedBy != nil {
 		t.Errorf("%+v, %v", w, err)
 	}
 	for _, w := range []*running{billing, mail} {

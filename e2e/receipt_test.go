@@ -17,6 +17,8 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 // A worker can record a success late, for example after it was frozen. If a change in the meantime
@@ -100,19 +102,19 @@ func TestReceiptOfADeadLetter(t *testing.T) {
 	t.Parallel()
 	type step func(ctx context.Context, db admin.DB, subscriber string) error
 	discard := func(ctx context.Context, db admin.DB, _ string) error {
-		parts, err := admin.Find(ctx, db, admin.Filter{State: admin.Dead})
+		parts, err := inspect.Find(ctx, db, inspect.Filter{State: admin.Dead})
 		if err != nil {
 			return err
 		}
-		_, err = admin.Discard(ctx, db, parts, admin.CopyLines(io.Discard), admin.Order{})
+		_, err = actions.Discard(ctx, db, parts, admin.CopyLines(io.Discard), actions.Order{})
 		return err
 	}
 	replay := func(ctx context.Context, db admin.DB, subscriber string) error {
-		_, err := admin.Replay(ctx, db, subscriber, admin.ReplayOptions{})
+		_, err := actions.Replay(ctx, db, subscriber, actions.ReplayOptions{})
 		return err
 	}
 	resend := func(ctx context.Context, db admin.DB, subscriber string) error {
-		_, err := admin.Resend(ctx, db, []int64{1, 2}, subscriber, admin.Order{})
+		_, err := actions.Resend(ctx, db, []int64{1, 2}, subscriber, actions.Order{})
 		return err
 	}
 	exec := func(statement string) step {

@@ -19,7 +19,9 @@ import (
 	"github.com/outbox/outbox/catalogue"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/archivefile"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -199,7 +201,7 @@ func (r release) deliver() {
 	r.must(r.none("scheduled and not published", "TABLE scheduled EXCEPT SELECT aggregate_id, event_type, payload FROM events.outbox"))
 	r.must(r.none("called in a pause", "SELECT * FROM calls WHERE outcome = 'today' AND subscriber IN (TABLE paused)"))
 
-	r.must(admin.Resume(r.Context(), r.db.Pool, "mail", admin.Order{}))
+	r.must(actions.Resume(r.Context(), r.db.Pool, "mail", actions.Order{}))
 	r.exec("DELETE FROM paused")
 	wait()
 	r.must(r.none("lost, repeated, or no longer dead", "SELECT * FROM parts WHERE got <> (NOT dead)::int"))
@@ -207,9 +209,9 @@ func (r release) deliver() {
 		SELECT c.subscriber, o.id, lag(o.id) OVER (PARTITION BY c.subscriber, o.aggregate_id ORDER BY c.n) AS before
 		FROM calls c JOIN events.outbox o ON o.id = c.event_id) c WHERE before > id`))
 
-	dead, err := admin.Find(r.Context(), r.db.Pool, admin.Filter{State: states.Dead})
+	dead, err := inspect.Find(r.Context(), r.db.Pool, inspect.Filter{State: states.Dead})
 	r.must(err)
-	_, err = admin.Retry(r.Context(), r.db.Pool, dead, admin.Order{})
+	_, err = actions.Retry(r.Context(), r.db.Pool, dead, actions.Order{})
 	r.must(err)
 	wait()
 	r.must(r.none("lost or repeated by the retry of dead letters", "SELECT * FROM parts WHERE got <> 1"))

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/handlerctx"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 // A replay redelivers past events while the worker runs, in order within each aggregate and without
@@ -59,8 +59,8 @@ func TestReplay(t *testing.T) {
 			eventually(t, db.Pool, 0, isUndelivered)
 
 			// The newest event has the lowest id here, so every aggregate begins with its first.
-			done, err := admin.Replay(t.Context(), db.Pool, late, admin.ReplayOptions{Since: time.Now().Add(-100*time.Minute - 30*time.Second)})
-			if err != nil || done != (admin.Replayed{Events: 101, Aggregates: 4}) {
+			done, err := actions.Replay(t.Context(), db.Pool, late, actions.ReplayOptions{Since: time.Now().Add(-100*time.Minute - 30*time.Second)})
+			if err != nil || done != (actions.Replayed{Events: 101, Aggregates: 4}) {
 				t.Fatalf("%+v, %v", done, err)
 			}
 			g.wait(t, "late", events+1) // The aggregates' later events are redelivered too.
@@ -74,9 +74,9 @@ func TestReplay(t *testing.T) {
 				t.Errorf("%d events came twice", g.again)
 			}
 			for name, err := range map[string]error{
-				"forget": admin.Forget(t.Context(), db.Pool, late), "rename": admin.Rename(t.Context(), db.Pool, late, groups.Stored(tt.group, "later")),
+				"forget": actions.Forget(t.Context(), db.Pool, late), "rename": actions.Rename(t.Context(), db.Pool, late, groups.Stored(tt.group, "later")),
 			} {
-				if !errors.Is(err, admin.ErrSubscriberInUse) {
+				if !errors.Is(err, actions.ErrSubscriberInUse) {
 					t.Errorf("%s while a worker has it: %v", name, err)
 				}
 			}
@@ -119,9 +119,9 @@ func TestReplayTokens(t *testing.T) {
 	id := publish1(t, db.Pool, newMessage("Happened"))
 	arrives(nil)
 	for range 2 {
-		_, err := admin.Replay(t.Context(), db.Pool, defaultGroup+"/sink", admin.ReplayOptions{})
+		_, err := actions.Replay(t.Context(), db.Pool, defaultGroup+"/sink", actions.ReplayOptions{})
 		arrives(err)
-		_, err = admin.Resend(t.Context(), db.Pool, []int64{id}, defaultGroup+"/sink", admin.Order{})
+		_, err = actions.Resend(t.Context(), db.Pool, []int64{id}, defaultGroup+"/sink", actions.Order{})
 		arrives(err)
 	}
 	publish1(t, db.Pool, newMessage("Happened"))

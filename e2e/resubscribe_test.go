@@ -12,7 +12,10 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 func (r *running) logged(text string) {
@@ -23,7 +26,7 @@ func (r *running) logged(text string) {
 }
 
 // advised waits until a problem of the given kind has the command among its remedies.
-func (p *programs) advised(kind admin.ProblemKind, command string) {
+func (p *programs) advised(kind status.ProblemKind, command string) {
 	p.t.Helper()
 	pgtest.Eventually(p.t, func() error {
 		if problems := fmt.Sprint(p.problems(kind)); !strings.Contains(problems, command) {
@@ -44,10 +47,10 @@ func TestDeliberateDropPagesNobody(t *testing.T) {
 			w := p.start(cfg, "mail=Placed")
 			p.publishType("Paid", 4)
 			p.allPublished()
-			p.advised(admin.ProblemAwaited, "outbox group forget-standby")
-			overview, err := admin.Look(t.Context(), p.db.Pool)
+			p.advised(status.ProblemAwaited, "outbox group forget-standby")
+			overview, err := status.Look(t.Context(), p.db.Pool)
 			p.must(err)
-			if overview.Verdict != admin.Well || len(overview.Problems) != 1 || overview.Problems[0].Events != 7 {
+			if overview.Verdict != status.Well || len(overview.Problems) != 1 || overview.Problems[0].Events != 7 {
 				t.Errorf("%s: %+v", overview.Verdict, overview.Problems)
 			}
 
@@ -58,7 +61,7 @@ func TestDeliberateDropPagesNobody(t *testing.T) {
 			p.db.Exec(t, "DELETE FROM events.outbox")
 			p.rows(3, "true")
 
-			_, err = admin.ForgetAwaited(t.Context(), p.db.Pool, group, "", nil)
+			_, err = actions.ForgetAwaited(t.Context(), p.db.Pool, group, "", nil)
 			p.must(err)
 			p.db.Exec(t, "DELETE FROM events.outbox WHERE id = 1")
 			p.rows(2, "true")
@@ -223,7 +226,7 @@ func TestLargeMoveWithAReplay(t *testing.T) {
 	w := p.start(cfg, "mail=Placed", "mail=Paid")
 	p.db.Exec(t, insertTyped, "Paid", 11_000, 500)
 	p.gotInOrder(w, "mail", 11_000)
-	_, err := admin.Replay(t.Context(), p.db.Pool, "shop/mail", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
+	_, err := actions.Replay(t.Context(), p.db.Pool, "shop/mail", actions.ReplayOptions{Since: time.Now().Add(-time.Hour)})
 	p.must(err)
 	p.publishType("Paid", 10)
 	p.gotInOrder(p.start(cfg, "mail=Placed", "ledger=Paid"), "ledger", 11_010)
@@ -237,8 +240,8 @@ func TestUndeclaredRenameIsQuestioned(t *testing.T) {
 	standby := p.start(cfg, "audit=Paid", "books=Paid")
 	standby.logged(`"subscriber":"shop/books","from":"shop/ledger"`)
 	p.stop(old)
-	p.advised(admin.ProblemMissing, "outbox subscriber rename shop/ledger shop/books")
-	if n := strings.Count(fmt.Sprint(p.problems(admin.ProblemMissing)), "Was it renamed"); n != 1 {
+	p.advised(status.ProblemMissing, "outbox subscriber rename shop/ledger shop/books")
+	if n := strings.Count(fmt.Sprint(p.problems(status.ProblemMissing)), "Was it renamed"); n != 1 {
 		t.Errorf("%d questions", n)
 	}
 }
@@ -260,13 +263,13 @@ func TestGroupRenameAfterTheDeploy(t *testing.T) {
 			renamed.logged("group_may_be_renamed")
 			p.publishType("Good", 5)
 			p.wait(t, "mail", 8)
-			p.advised(admin.ProblemDown, "Start its program again")
-			if _, err := admin.RenameGroup(t.Context(), p.db.Pool, names[0], names[1]); !errors.Is(err, admin.ErrGroupInUse) {
+			p.advised(status.ProblemDown, "Start its program again")
+			if _, err := actions.RenameGroup(t.Context(), p.db.Pool, names[0], names[1]); !errors.Is(err, actions.ErrGroupInUse) {
 				t.Fatalf("beside a worker: %v", err)
 			}
 			p.stop(renamed)
 			p.publishType("Good", 2)
-			_, err := admin.RenameGroup(t.Context(), p.db.Pool, names[0], names[1])
+			_, err := actions.RenameGroup(t.Context(), p.db.Pool, names[0], names[1])
 			p.must(err)
 
 			w := p.start(cfg, subscribers...)
@@ -294,7 +297,7 @@ func TestArchivePrunesTheHistory(t *testing.T) {
 			_, err := admin.Archive(t.Context(), p.db.Pool, admin.ArchiveOptions{})
 			p.must(err)
 			p.rows(2, "(SELECT count(*) FROM events.outbox_subscription) = 2")
-			detail, err := admin.Show(t.Context(), p.db.Pool, 3)
+			detail, err := inspect.Show(t.Context(), p.db.Pool, 3)
 			p.must(err)
 			if detail.Outcomes[0].Answer != delivery.Delivered {
 				t.Errorf("%+v", detail.Outcomes)
@@ -316,9 +319,9 @@ func TestAnswersAcrossMovesAndMerges(t *testing.T) {
 
 	p.emit("Paid")
 	p.runOnce("shop", "mail=Placed", "books=Paid")
-	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
+	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
 	for id, want := range map[int64]string{1: "shop/mail", 2: "shop/books", 3: "shop/mail", 4: "shop/books", 5: "shop/books"} {
-		detail, err := admin.Show(t.Context(), p.db.Pool, id)
+		detail, err := inspect.Show(t.Context(), p.db.Pool, id)
 		p.must(err)
 		got := slices.DeleteFunc(detail.Outcomes, func(o delivery.Outcome) bool { return o.Answer == delivery.NotSubscribed })
 		if len(got) != 1 || got[0].Subscriber != want || got[0].Answer != delivery.Delivered {
@@ -343,14 +346,14 @@ func TestHandledEventIsNotClaimedAgain(t *testing.T) {
 func TestTwoMergesIntoOneName(t *testing.T) {
 	p := newPrograms(t)
 	p.runOnce("shop", "books=Placed", "refunds=Paid")
-	_, err := admin.Pause(t.Context(), p.db.Pool, "shop/refunds", admin.Order{})
+	_, err := actions.Pause(t.Context(), p.db.Pool, "shop/refunds", actions.Order{})
 	p.must(err)
 	p.emit("Paid", "Paid")
 	p.runOnce("shop", "books=Placed", "refunds=Paid")
 	p.runOnce("shop", "ledger=Placed", "ledger=Paid")
-	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/books", "shop/ledger"))
-	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/refunds", "shop/ledger"))
-	p.must(admin.Resume(t.Context(), p.db.Pool, "shop/ledger", admin.Order{}))
+	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/books", "shop/ledger"))
+	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/refunds", "shop/ledger"))
+	p.must(actions.Resume(t.Context(), p.db.Pool, "shop/ledger", actions.Order{}))
 	p.emit("Paid")
 	p.gotInOrder(p.start(outbox.Config{Group: "shop"}, "books=Placed", "refunds=Paid"), "refunds", 1)
 }
@@ -364,8 +367,8 @@ func TestRepairOfARenameWithAMove(t *testing.T) {
 	p.publishType("Paid", 3)
 	p.wait(t, "refunds", 3)
 	p.stop(w)
-	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
-	p.must(admin.Rename(t.Context(), p.db.Pool, "shop/refunds", "shop/books"))
+	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
+	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/refunds", "shop/books"))
 	p.publishType("Paid", 2)
 	p.gotInOrder(p.start(cfg, "books=Placed", "refunds=Paid"), "refunds", 5)
 	p.publishType("Paid", 1)

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
@@ -223,7 +223,7 @@ func stopDuringLongCall(s *service) {
 	for pause.For(calling, time.Second) == nil {
 		s.view() // Ordinary traffic wakes the stopping worker.
 	}
-	overview, err := admin.Look(s.t.Context(), s.db.Pool)
+	overview, err := status.Look(s.t.Context(), s.db.Pool)
 	if err != nil {
 		s.t.Fatalf("read the status: %v", err)
 	}

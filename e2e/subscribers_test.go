@@ -15,11 +15,12 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -298,7 +299,7 @@ func TestPause(t *testing.T) {
 			first := start()
 			publish(100)
 			g.wait(t, "analytics", 100)
-			if _, err := admin.Pause(t.Context(), db.Pool, groups.Stored(l.group, "analytics"), admin.Order{}); err != nil {
+			if _, err := actions.Pause(t.Context(), db.Pool, groups.Stored(l.group, "analytics"), actions.Order{}); err != nil {
 				t.Fatal(err)
 			}
 			first.waitForLog(`"message":"subscriber_paused"`)
@@ -314,7 +315,7 @@ func TestPause(t *testing.T) {
 			if n, _ := g.total("analytics"); n != 100 {
 				t.Errorf("it got %d events while it was paused", n-100)
 			}
-			if err := admin.Resume(t.Context(), db.Pool, groups.Stored(l.group, "analytics"), admin.Order{}); err != nil {
+			if err := actions.Resume(t.Context(), db.Pool, groups.Stored(l.group, "analytics"), actions.Order{}); err != nil {
 				t.Fatal(err)
 			}
 			g.wait(t, "analytics", 2200)
@@ -324,7 +325,7 @@ func TestPause(t *testing.T) {
 			}
 		})
 	}
-	unknown, ok := errors.AsType[*admin.UnknownSubscriberError](admin.Resume(t.Context(), pgtest.Database(t).Pool, "analytics", admin.Order{}))
+	unknown, ok := errors.AsType[*inspect.UnknownSubscriberError](actions.Resume(t.Context(), pgtest.Database(t).Pool, "analytics", actions.Order{}))
 	if !ok || len(unknown.Known) > 0 {
 		t.Errorf("%v", unknown)
 	}
@@ -344,12 +345,12 @@ func TestResumeMakesAllRetriesDue(t *testing.T) {
 			return nil
 		}))
 		awaitFailures(t, db, events, "NOT dead")
-		_, err := admin.Pause(t.Context(), db.Pool, groups.Stored(r.group, "hook"), admin.Order{})
+		_, err := actions.Pause(t.Context(), db.Pool, groups.Stored(r.group, "hook"), actions.Order{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.waitForLog("subscriber_paused")
-		err = admin.Resume(t.Context(), db.Pool, groups.Stored(r.group, "hook"), admin.Order{})
+		err = actions.Resume(t.Context(), db.Pool, groups.Stored(r.group, "hook"), actions.Order{})
 		if err != nil {
 			t.Fatal(err)
 		}

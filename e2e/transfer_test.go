@@ -13,7 +13,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
@@ -21,6 +20,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/traffic"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 var transferPolls = flag.Int("transfer-polls", 30, "the length of a measurement of bytes, in polls of about a second")
@@ -99,7 +99,7 @@ func (h *hosted) stored(subscriber int) string {
 }
 
 func (h *hosted) replay() {
-	if _, err := admin.Replay(h.t.Context(), h.db.Pool, h.stored(0), admin.ReplayOptions{Since: time.Unix(0, 0)}); err != nil {
+	if _, err := actions.Replay(h.t.Context(), h.db.Pool, h.stored(0), actions.ReplayOptions{Since: time.Unix(0, 0)}); err != nil {
 		h.t.Fatal(err)
 	}
 }
@@ -127,7 +127,7 @@ func (h *hosted) stallReplay(aggregates int, handle outbox.HandlerFunc) {
 
 func (h *hosted) pause(subscribers int) {
 	for i := range subscribers {
-		if _, err := admin.Pause(h.t.Context(), h.db.Pool, h.stored(i), admin.Order{}); err != nil {
+		if _, err := actions.Pause(h.t.Context(), h.db.Pool, h.stored(i), actions.Order{}); err != nil {
 			h.t.Fatal(err)
 		}
 	}

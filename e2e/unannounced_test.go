@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 // notices makes a change whose notification is lost. The worker must react before it begins its
@@ -116,7 +117,7 @@ func testChangesWithoutNotifications(t *testing.T, h *hosted) {
 	receive(t, events)
 
 	h.notices("a pause", func() {
-		_, err := admin.Pause(t.Context(), h.db.Pool, h.stored(0), admin.Order{})
+		_, err := actions.Pause(t.Context(), h.db.Pool, h.stored(0), actions.Order{})
 		expect.NoError(t, err)
 	}, h.logged("subscriber_paused"))
 
@@ -128,7 +129,7 @@ func testChangesWithoutNotifications(t *testing.T, h *hosted) {
 	}, h.ran("ReloadLanes"))
 
 	h.notices("a resumption", func() {
-		err := admin.Resume(t.Context(), h.db.Pool, h.stored(0), admin.Order{})
+		err := actions.Resume(t.Context(), h.db.Pool, h.stored(0), actions.Order{})
 		expect.NoError(t, err)
 	}, h.logged("subscriber_resumed"))
 

@@ -14,6 +14,8 @@ import (
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/outboxtest"
 )
@@ -67,9 +69,9 @@ func TestNilPoolIsAnError(t *testing.T) {
 			onlyError(outbox.PublishSQLWithoutTransaction(ctx, (*sql.DB)(nil), paid.Message(1, 1))),
 			onlyError(outbox.LookupPublicID(ctx, db, 1)),
 			onlyError(outbox.LookupPublicIDSQL(ctx, (*sql.DB)(nil), 1)),
-			onlyError(admin.Look(ctx, db)),
+			onlyError(status.Look(ctx, db)),
 			onlyError(admin.Archive(ctx, db, admin.ArchiveOptions{})),
-			onlyError(admin.Pause(ctx, db, "billing/mail", admin.Order{})),
+			onlyError(actions.Pause(ctx, db, "billing/mail", actions.Order{})),
 			onlyError(audit.Create(ctx, db)),
 			audit.Check(ctx, db, true, true),
 		} {

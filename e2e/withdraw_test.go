@@ -20,6 +20,8 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 var withdrawSeeds = flag.Uint64("withdraw-seeds", 12, "the number of seeds of TestRandomWithdrawals")
@@ -53,13 +55,13 @@ func TestRandomWithdrawals(t *testing.T) {
 				s.sendAgain(past)
 			}
 
-			filter := admin.Filter{State: admin.Unpublished, EventType: "Mistake", Subscriber: s.mail}
+			filter := inspect.Filter{State: admin.Unpublished, EventType: "Mistake", Subscriber: s.mail}
 			withdrawn := ofType(fresh, "Mistake")
 			ended := ofType(again, "Mistake")
 			repeated := ofType(again, "Paid")
 			kept := ofType(slices.Concat(again, fresh), "Paid")
 			if len(again) > 0 && s.chance("end the replay") {
-				filter = admin.Filter{State: admin.InReplay}
+				filter = inspect.Filter{State: admin.InReplay}
 				withdrawn = nil
 				ended = again
 				repeated = nil
@@ -180,7 +182,7 @@ func (s *withdrawScene) publishFailing() []sceneEvent {
 	s.setFails(true)
 	defer s.setFails(false)
 	events := s.publish(3)
-	s.awaitNone(admin.Filter{State: admin.Pending})
+	s.awaitNone(inspect.Filter{State: admin.Pending})
 	return events
 }
 
@@ -192,7 +194,7 @@ func (s *withdrawScene) setFails(fails bool) {
 
 func (s *withdrawScene) sendAgain(events []sceneEvent) {
 	if s.chance("replay") {
-		_, err := admin.Replay(s.t.Context(), s.db.Pool, s.mail, admin.ReplayOptions{})
+		_, err := actions.Replay(s.t.Context(), s.db.Pool, s.mail, actions.ReplayOptions{})
 		s.must(err)
 		return
 	}
@@ -201,12 +203,12 @@ func (s *withdrawScene) sendAgain(events []sceneEvent) {
 		ids = append(ids, e.ID)
 	}
 	s.resentUpTo = slices.Max(ids)
-	_, err := admin.Resend(s.t.Context(), s.db.Pool, ids, s.mail, admin.Order{})
+	_, err := actions.Resend(s.t.Context(), s.db.Pool, ids, s.mail, actions.Order{})
 	s.must(err)
 }
 
 func (s *withdrawScene) pause() {
-	_, err := admin.Pause(s.t.Context(), s.db.Pool, s.mail, admin.Order{})
+	_, err := actions.Pause(s.t.Context(), s.db.Pool, s.mail, actions.Order{})
 	s.must(err)
 	s.worker.waitForLog("subscriber_paused")
 }
@@ -217,14 +219,14 @@ func (s *withdrawScene) resume() {
 		s.start()
 		s.worker.waitForLog("subscriber_paused")
 	}
-	s.must(admin.Resume(s.t.Context(), s.db.Pool, s.mail, admin.Order{}))
+	s.must(actions.Resume(s.t.Context(), s.db.Pool, s.mail, actions.Order{}))
 }
 
-func (s *withdrawScene) withdraw(f admin.Filter, want int) (action uuid.UUID) {
+func (s *withdrawScene) withdraw(f inspect.Filter, want int) (action uuid.UUID) {
 	s.t.Helper()
-	parts, err := admin.FindUndelivered(s.t.Context(), s.db.Pool, f)
+	parts, err := inspect.FindUndelivered(s.t.Context(), s.db.Pool, f)
 	s.must(err)
-	done, err := admin.Withdraw(s.t.Context(), s.db.Pool, parts, admin.WithdrawOptions{})
+	done, err := actions.Withdraw(s.t.Context(), s.db.Pool, parts, actions.WithdrawOptions{})
 	if err != nil || len(parts) != want || done.Parts != want {
 		s.t.Fatalf("found %d and withdrew %d, want %d: %v", len(parts), done.Parts, want, err)
 	}
@@ -232,16 +234,16 @@ func (s *withdrawScene) withdraw(f admin.Filter, want int) (action uuid.UUID) {
 }
 
 func (s *withdrawScene) undo(action uuid.UUID) {
-	parts, err := admin.PartsOfAction(s.t.Context(), s.db.Pool, action)
+	parts, err := inspect.PartsOfAction(s.t.Context(), s.db.Pool, action)
 	s.must(err)
-	_, err = admin.Retry(s.t.Context(), s.db.Pool, parts, admin.Order{})
+	_, err = actions.Retry(s.t.Context(), s.db.Pool, parts, actions.Order{})
 	s.must(err)
 }
 
-func (s *withdrawScene) awaitNone(f admin.Filter) {
+func (s *withdrawScene) awaitNone(f inspect.Filter) {
 	s.t.Helper()
 	pgtest.Eventually(s.t, func() error {
-		parts, err := admin.FindUndelivered(s.t.Context(), s.db.Pool, f)
+		parts, err := inspect.FindUndelivered(s.t.Context(), s.db.Pool, f)
 		s.must(err)
 		if len(parts) > 0 {
 			return fmt.Errorf("%d deliveries are %s, such as %v", len(parts), f.State, parts[0])
@@ -253,7 +255,7 @@ func (s *withdrawScene) awaitNone(f admin.Filter) {
 // expect checks the deliveries since the last call, in the order of each aggregate.
 func (s *withdrawScene) expect(want []sceneEvent) {
 	s.t.Helper()
-	s.awaitNone(admin.Filter{State: admin.Unpublished})
+	s.awaitNone(inspect.Filter{State: admin.Unpublished})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	byAggregate := func(a, b sceneEvent) int {

@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -25,7 +25,7 @@ func TestSubjectIsTheOwnKey(t *testing.T) {
 	r.Header.Set("Content-Type", "application/cloudevents+json")
 	w := httptest.NewRecorder()
 	newInbox(t, inbox.Config{DB: db.Pool}).ServeHTTP(w, r)
-	if stored, err := admin.Read(t.Context(), db.Pool, []int64{1}); err != nil || len(stored) != 1 || stored[0].Aggregate() != "/orders/17" {
+	if stored, err := inspect.Read(t.Context(), db.Pool, []int64{1}); err != nil || len(stored) != 1 || stored[0].Aggregate() != "/orders/17" {
 		t.Errorf("%d %s: %+v, %v", w.Code, w.Body, stored, err)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	outbox "github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 // pausedBacklog is the number of events that wait for the paused subscriber.
@@ -54,7 +54,7 @@ func measureQuiet(b *testing.B, c candidate, backlog int) {
 func (l *load) pauseFirst(tb testing.TB) {
 	tb.Helper()
 	group := l.groups[0]
-	_, err := admin.Pause(tb.Context(), l.pool, groups.Stored(group, "bench"+group), admin.Order{By: "bench"})
+	_, err := actions.Pause(tb.Context(), l.pool, groups.Stored(group, "bench"+group), actions.Order{By: "bench"})
 	if err != nil {
 		tb.Fatal(err)
 	}

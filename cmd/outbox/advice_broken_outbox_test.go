@@ -23,12 +23,12 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
-	"github.com/outbox/outbox/cmd/outbox/internal/status"
+	statuscmd "github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // brokenOutbox is an outbox with many problems at once, so that each stands beside unrelated ones:
@@ -72,9 +72,9 @@ var (
 
 	publishedTypes    = []string{"Paid", "Bounced", "Jammed", "Refused", "VoucherIssued", "VoucherUsed", refund, "Audited", "Moved"}
 	failingDeliveries = []string{"ledger Bounced", "mail Bounced", "mail Jammed"}
-	initialProblems   = map[admin.ProblemKind]int{
-		admin.ProblemDown: 2, admin.ProblemMissing: 2, admin.ProblemAwaited: 4, admin.ProblemFailing: 3,
-		admin.ProblemPaused: 2, admin.ProblemDead: 1,
+	initialProblems   = map[status.ProblemKind]int{
+		status.ProblemDown: 2, status.ProblemMissing: 2, status.ProblemAwaited: 4, status.ProblemFailing: 3,
+		status.ProblemPaused: 2, status.ProblemDead: 1,
 	}
 )
 
@@ -97,7 +97,7 @@ func newBrokenOutbox(t *testing.T, group string, hasOwnPoller bool) *brokenOutbo
 	t.Helper()
 	b := newEmptyOutbox(t, group)
 	if hasOwnPoller {
-		b.db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ($1)", admin.OwnPoller)
+		b.db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ($1)", groups.OwnPoller)
 	}
 	b.broken.Store(true)
 	b.start("search", otherGroup)()
@@ -114,7 +114,7 @@ func newBrokenOutbox(t *testing.T, group string, hasOwnPoller bool) *brokenOutbo
 
 	eventually(t, b.db, (len(failingDeliveries)+1)*eventsPerType, "SELECT count(*) FROM events.outbox_owed WHERE subscriber <> '' AND retry_count > 0")
 	b.eventually(func() error {
-		kinds := make(map[admin.ProblemKind]int)
+		kinds := make(map[status.ProblemKind]int)
 		for _, p := range b.status() {
 			kinds[p.Kind]++
 		}
@@ -184,7 +184,7 @@ func (b *brokenOutbox) handler(subscriber string) outbox.HandlerFunc {
 	}
 }
 
-func (b *brokenOutbox) status() []status.ProblemJSON {
+func (b *brokenOutbox) status() []statuscmd.ProblemJSON {
 	b.t.Helper()
 	var v toolOutputs
 	b.must(json.Unmarshal([]byte(outboxOn(b.t, b.db, "status", "-o", "json").stdout), &v.report))
@@ -193,8 +193,8 @@ func (b *brokenOutbox) status() []status.ProblemJSON {
 
 // problem describes p without the parts that change with time. Dead letters are not counted,
 // because an event becomes one when its last subscriber is forgotten.
-func problem(p status.ProblemJSON) string {
-	if p.Kind == admin.ProblemDead {
+func problem(p statuscmd.ProblemJSON) string {
+	if p.Kind == status.ProblemDead {
 		return string(p.Kind)
 	}
 	return fmt.Sprintf("%s: %s (%d) %v", p.Kind, p.Title, p.Holds, p.Remedies)
@@ -239,7 +239,7 @@ func (b *brokenOutbox) suggested(row adviceRow) (found string, commands []string
 	}
 
 	problems := b.status()
-	i := slices.IndexFunc(problems, func(p status.ProblemJSON) bool {
+	i := slices.IndexFunc(problems, func(p statuscmd.ProblemJSON) bool {
 		return p.Kind == row.kind && strings.Contains(p.Title+p.Text+p.Do, row.about) &&
 			(row.subscriber == "" || p.Subscriber == groups.Stored(b.group, row.subscriber))
 	})

@@ -57,7 +57,7 @@ func textsOf(t *testing.T, file string) (texts string) {
 	if path.Ext(file) != ".go" {
 		return commentLine.ReplaceAllString(manualPage(t, file), "")
 	}
-	inspect(t, "../../"+file, func(node ast.Node) {
+	visitNodes(t, "../../"+file, func(node ast.Node) {
 		if text := joinedString(node); strings.Contains(text, "outbox") {
 			texts += text + "\n"
 		}

@@ -15,18 +15,18 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // adviceRow is a command that status, doctor or the console suggests. It is followed in a
 // [brokenOutbox].
 type adviceRow struct {
 	name    string
-	kind    admin.ProblemKind // empty for a finding of doctor
-	command string            // a part of the command, or the link of the console's button
+	kind    status.ProblemKind // empty for a finding of doctor
+	command string             // a part of the command, or the link of the console's button
 
 	subscriber, about string   // select among several problems: see [brokenOutbox.suggested]
 	own               []string // the deliveries of the problem; no other one may change
@@ -36,36 +36,36 @@ type adviceRow struct {
 }
 
 var adviceRows = []adviceRow{
-	{name: "group is down", kind: admin.ProblemDown, command: "outbox group forget", about: "search", own: []string{"search/mail Paid"}},
-	{name: "missing", kind: admin.ProblemMissing, command: "outbox subscriber forget", subscriber: "-audit", own: []string{"-audit Audited"}},
+	{name: "group is down", kind: status.ProblemDown, command: "outbox group forget", about: "search", own: []string{"search/mail Paid"}},
+	{name: "missing", kind: status.ProblemMissing, command: "outbox subscriber forget", subscriber: "-audit", own: []string{"-audit Audited"}},
 	{
-		name: "renamed", kind: admin.ProblemMissing, command: "outbox subscriber rename", subscriber: "-old name",
+		name: "renamed", kind: status.ProblemMissing, command: "outbox subscriber rename", subscriber: "-old name",
 		own: []string{"-old name Moved"}, follow: (*brokenOutbox).followStopped,
 	},
 	{
-		name: "dropped type", kind: admin.ProblemAwaited, command: "outbox group forget-standby", subscriber: "ledger", about: "dropped",
+		name: "dropped type", kind: status.ProblemAwaited, command: "outbox group forget-standby", subscriber: "ledger", about: "dropped",
 		own: []string{"ledger " + refund},
 	},
 	{
-		name: "canary whose pattern covers a dropped type", kind: admin.ProblemAwaited, command: "outbox group forget-standby",
+		name: "canary whose pattern covers a dropped type", kind: status.ProblemAwaited, command: "outbox group forget-standby",
 		subscriber: "mail", about: "standby", own: []string{"mail VoucherUsed"},
 	},
 	{
-		name: "canary beside a dropped type", kind: admin.ProblemAwaited, command: "outbox group forget-standby",
+		name: "canary beside a dropped type", kind: status.ProblemAwaited, command: "outbox group forget-standby",
 		subscriber: "ledger", about: "standby", own: []string{"ledger VoucherUsed"},
 	},
-	{name: "failing", kind: admin.ProblemFailing, command: "outbox events retry", subscriber: "mail", about: "Bounced", own: []string{"mail Bounced"}},
+	{name: "failing", kind: status.ProblemFailing, command: "outbox events retry", subscriber: "mail", about: "Bounced", own: []string{"mail Bounced"}},
 	{
-		name: "failing, in the console", kind: admin.ProblemFailing, command: "confirm?do=retry", subscriber: "mail", about: "Bounced",
+		name: "failing, in the console", kind: status.ProblemFailing, command: "confirm?do=retry", subscriber: "mail", about: "Bounced",
 		own: []string{"mail Bounced"}, follow: (*brokenOutbox).press,
 	},
-	{name: "paused", kind: admin.ProblemPaused, command: "outbox resume", subscriber: "-report", own: []string{"-report Paid"}},
+	{name: "paused", kind: status.ProblemPaused, command: "outbox resume", subscriber: "-report", own: []string{"-report Paid"}},
 	{
-		name: "paused, in the console", kind: admin.ProblemPaused, command: "confirm?do=resume", subscriber: "-report",
+		name: "paused, in the console", kind: status.ProblemPaused, command: "confirm?do=resume", subscriber: "-report",
 		own: []string{"-report Paid"}, follow: (*brokenOutbox).press,
 	},
 	{
-		name: "replaying", kind: admin.ProblemReplaying, command: "outbox events pass", subscriber: "ledger", own: []string{},
+		name: "replaying", kind: status.ProblemReplaying, command: "outbox events pass", subscriber: "ledger", own: []string{},
 		cause: (*brokenOutbox).replayWithoutWorker,
 		follow: func(b *brokenOutbox, command string) {
 			b.follow(command)
@@ -73,22 +73,22 @@ var adviceRows = []adviceRow{
 		},
 	},
 	{
-		name: "own poller", kind: admin.ProblemSlow, command: "outbox subscriber forget", about: admin.OwnPoller,
+		name: "own poller", kind: status.ProblemSlow, command: "outbox subscriber forget", about: groups.OwnPoller,
 		sql: "UPDATE events.outbox SET occurred_at = now() - interval '1 hour' WHERE event_type = 'Audited'",
 	},
 	{
-		name: "locked table", kind: admin.ProblemLocked, command: "pg_terminate_backend",
+		name: "locked table", kind: status.ProblemLocked, command: "pg_terminate_backend",
 		cause: func(b *brokenOutbox) { b.session("deploy", "BEGIN; LOCK events.outbox IN SHARE MODE") },
 	},
-	{name: "queue of locks", kind: admin.ProblemLocked, command: "pg_cancel_backend", cause: (*brokenOutbox).queueLock},
+	{name: "queue of locks", kind: status.ProblemLocked, command: "pg_cancel_backend", cause: (*brokenOutbox).queueLock},
 	{
-		name: "read-only", kind: admin.ProblemReadOnly, command: "ALTER DATABASE",
+		name: "read-only", kind: status.ProblemReadOnly, command: "ALTER DATABASE",
 		cause: func(b *brokenOutbox) {
 			b.db.Exec(b.t, "ALTER DATABASE "+b.db.Name+" SET default_transaction_read_only = on")
 		},
 	},
 	{
-		name: "invalid index", kind: admin.ProblemInvalidIndex, command: "INDEX CONCURRENTLY",
+		name: "invalid index", kind: status.ProblemInvalidIndex, command: "INDEX CONCURRENTLY",
 		sql: "UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'events.outbox_dead_idx'::regclass",
 	},
 	{name: "damaged schema", command: "outbox migrate up", sql: "DROP TRIGGER outbox_notify ON events.outbox"},
@@ -102,9 +102,9 @@ var adviceRows = []adviceRow{
 // These problems and commands have no row, because they need a server, a role or a process of their
 // own. A drill follows each of them. No test checks that, so write the drill before you add one.
 var (
-	drilledKinds = []admin.ProblemKind{
-		admin.ProblemStuck, admin.ProblemWorker, admin.ProblemConnections, admin.ProblemMarks, admin.ProblemDegraded,
-		admin.ProblemAway,
+	drilledKinds = []status.ProblemKind{
+		status.ProblemStuck, status.ProblemWorker, status.ProblemConnections, status.ProblemMarks, status.ProblemDegraded,
+		status.ProblemAway,
 	}
 	drilledCommands = []string{
 		"&& kill", "kill -9", "outbox protect", "outbox reset-copy", "outbox audit create", "ROLLBACK PREPARED",
@@ -121,9 +121,9 @@ var harmlessCommands = []string{
 }
 
 // harmlessKinds are the problems for which only harmlessCommands are suggested.
-var harmlessKinds = []admin.ProblemKind{
-	admin.ProblemDead, admin.ProblemThrottled, admin.ProblemDiffering, admin.ProblemStarting,
-	admin.ProblemStopping, admin.ProblemOverdue, admin.ProblemWithdrawn,
+var harmlessKinds = []status.ProblemKind{
+	status.ProblemDead, status.ProblemThrottled, status.ProblemDiffering, status.ProblemStarting,
+	status.ProblemStopping, status.ProblemOverdue, status.ProblemWithdrawn,
 }
 
 // A suggested command affects only the events of its problem.
@@ -131,14 +131,14 @@ func TestAdviceAffectsOnlyItsProblem(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
 	for _, row := range adviceRows {
-		groups := []string{"shop"}
+		names := []string{"shop"}
 		if row.own != nil {
-			groups = append(groups, "") // There, an argument can begin with a dash.
+			names = append(names, "") // There, an argument can begin with a dash.
 		}
-		for _, group := range groups {
+		for _, group := range names {
 			t.Run(row.name+"/"+cmp.Or(group, "unnamed"), func(t *testing.T) {
 				t.Parallel()
-				row.run(newBrokenOutbox(t, group, row.about == admin.OwnPoller))
+				row.run(newBrokenOutbox(t, group, row.about == groups.OwnPoller))
 			})
 		}
 	}
@@ -183,7 +183,7 @@ func (b *brokenOutbox) queueLock() {
 }
 
 // adviceSources lists the files that write advice.
-var adviceSources = regexp.MustCompile(`^\.\./\.\./(internal/operate/problem/|admin/(status|scheduled\.go|action_adoption)|` +
+var adviceSources = regexp.MustCompile(`^\.\./\.\./(internal/operate/(problem/|status/|inspect/scheduled\.go|actions/(adoption|awaited|cancel))|` +
 	`cmd/outbox/internal/(status|doctor)/|internal/pg/incident/|internal/worker/preflight/obstacles|console/overview)`)
 
 // otherCommands matches the SQL, shell commands and console links that can change something.
@@ -217,8 +217,8 @@ func TestAdviceHasRows(t *testing.T) {
 	}
 }
 
-// inspect calls visit for each node of a Go file.
-func inspect(t *testing.T, file string, visit func(ast.Node)) {
+// visitNodes calls visit for each node of a Go file.
+func visitNodes(t *testing.T, file string, visit func(ast.Node)) {
 	t.Helper()
 	parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
 	if err != nil {
@@ -237,17 +237,17 @@ func stringOf(node ast.Node) (text string) {
 	return text
 }
 
-func problemKinds(t *testing.T) (kinds []admin.ProblemKind) {
+func problemKinds(t *testing.T) (kinds []status.ProblemKind) {
 	t.Helper()
-	for _, file := range sourceFiles(t, "../../admin") {
-		inspect(t, file, func(node ast.Node) {
+	for _, file := range sourceFiles(t, "../../internal/operate/status") {
+		visitNodes(t, file, func(node ast.Node) {
 			if spec, ok := node.(*ast.ValueSpec); ok && fmt.Sprint(spec.Type) == "ProblemKind" {
-				kinds = append(kinds, admin.ProblemKind(stringOf(spec.Values[0])))
+				kinds = append(kinds, status.ProblemKind(stringOf(spec.Values[0])))
 			}
 		})
 	}
 	if len(kinds) == 0 {
-		t.Fatal("package admin declares no ProblemKind")
+		t.Fatal("package status declares no ProblemKind")
 	}
 	return kinds
 }
@@ -258,7 +258,7 @@ var outboxCommand = regexp.MustCompile(`\boutbox ([a-z][a-z -]*)`)
 func commandsIn(t *testing.T, file string) (commands []string) {
 	t.Helper()
 	root := newRootCommand(&cli.App{})
-	inspect(t, file, func(node ast.Node) {
+	visitNodes(t, file, func(node ast.Node) {
 		// The console builds a link with url.Values.
 		if call, ok := node.(*ast.CallExpr); ok && strings.Contains(file, "console") && len(call.Args) == 2 && stringOf(call.Args[0]) == "do" {
 			commands = append(commands, "confirm?do="+stringOf(call.Args[1]))

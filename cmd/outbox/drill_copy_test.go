@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // onEndpoint returns a database with production's declaration, on an endpoint. Both can be empty.
@@ -85,7 +85,7 @@ func TestDrillCopyOfProduction(t *testing.T) {
 			v := d.observe(expectedTexts{all: []string{"copy of production", "!estart"}, status: []string{"waits in a copy"}})
 
 			d.db.Pool.Reset()
-			command := d.remedies(v, admin.ProblemWorker)[c.remedy].Command
+			command := d.remedies(v, status.ProblemWorker)[c.remedy].Command
 			d.follow(strings.Replace(command, "URL", words.Shell(d.url)+" --confirm "+d.db.Name, 1))
 			d.publish(2)
 			d.ended("copy of production")

@@ -11,10 +11,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
@@ -46,7 +46,7 @@ func TestDrillReadOnly(t *testing.T) {
 			cause := []string{subject, "is read-only", "Do not restart"}
 			v := d.observe(expectedTexts{all: cause, ready: append(cause, "cannot be marked")})
 
-			d.follow(d.remedies(v, admin.ProblemReadOnly)[0].Command)
+			d.follow(d.remedies(v, status.ProblemReadOnly)[0].Command)
 			d.ended("read-only")
 			d.delivered("1")
 			d.keptItsSession()
@@ -200,7 +200,7 @@ func TestDrillInvalidIndex(t *testing.T) {
 			database.Close(t.Context(), report)
 			v := d.observe(expectedTexts{all: []string{tt.index}})
 
-			d.follow(d.remedies(v, admin.ProblemInvalidIndex)[0].Command)
+			d.follow(d.remedies(v, status.ProblemInvalidIndex)[0].Command)
 			d.ended(tt.index)
 			eventually(t, d.db, before+tt.kept, indexes)
 			eventually(t, d.db, 0, "SELECT count(*) FROM pg_index WHERE NOT indisvalid")
@@ -238,7 +238,7 @@ func TestDrillFailingAudit(t *testing.T) {
 				ready: []string{"audit.events", tt.cause},
 			})
 
-			d.follow(d.remedies(v, admin.ProblemMarks)[0].Command)
+			d.follow(d.remedies(v, status.ProblemMarks)[0].Command)
 			d.ended("cannot mark")
 			d.delivered("1")
 			d.keptItsSession()
@@ -265,7 +265,7 @@ func testDrillMissingPrivilege(t *testing.T, g workerGroup) {
 		ready: []string{"permission denied"},
 	})
 
-	command := d.remedies(v, admin.ProblemMarks)[0].Command
+	command := d.remedies(v, status.ProblemMarks)[0].Command
 	v.findings = doctorFindings(t, outboxOn(t, worker, arguments(strings.TrimPrefix(command, "outbox ")+" -o json")...))
 	d.follow(d.doctorsRemedy(v, "privileges"))
 	d.ended("cannot mark")

@@ -14,10 +14,11 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // startTwoSinkDrill is [startDrill] with a second sink, "crm", whose receiver it returns.
@@ -58,7 +59,7 @@ func (d *drill) guard(where string) (check func()) {
 
 // offered runs a printed `outbox events show`, and returns the last command with some verb that it
 // offers.
-func (d *drill) offered(show string, verb admin.Verb) string {
+func (d *drill) offered(show string, verb inspect.Verb) string {
 	d.t.Helper()
 	out, err := d.command(show).CombinedOutput()
 	found := regexp.MustCompile("outbox events "+string(verb)+" .*").FindAllString(string(out), -1)
@@ -69,7 +70,7 @@ func (d *drill) offered(show string, verb admin.Verb) string {
 }
 
 // confirmation returns the text of the page behind the overview's first button with some verb.
-func (d *drill) confirmation(verb admin.Verb) string {
+func (d *drill) confirmation(verb inspect.Verb) string {
 	d.t.Helper()
 	c, err := console.New(console.Config{DB: d.db.Pool, Actions: true})
 	if err != nil {
@@ -101,7 +102,7 @@ func (e *endpoint) getsOrders(t *testing.T, last int) {
 
 func TestDrillStuckAggregate(t *testing.T) {
 	t.Parallel()
-	for verb, bodies := range map[admin.Verb]string{admin.VerbRetry: "1 2", admin.VerbPass: "2"} {
+	for verb, bodies := range map[inspect.Verb]string{inspect.VerbRetry: "1 2", inspect.VerbPass: "2"} {
 		t.Run(string(verb), func(t *testing.T) {
 			t.Parallel()
 			d, crm := startTwoSinkDrill(t)
@@ -119,7 +120,7 @@ func TestDrillStuckAggregate(t *testing.T) {
 			cause := []string{"500 Internal Server Error", "1 later event"}
 			v := d.observe(expectedTexts{all: []string{"One “order” aggregate is blocked for app/mail"}, status: cause, console: cause})
 
-			d.follow(d.offered(d.remedies(v, admin.ProblemFailing)[0].Command, verb))
+			d.follow(d.offered(d.remedies(v, status.ProblemFailing)[0].Command, verb))
 			othersUntouched()
 			d.delivered(bodies)
 			d.ended("is blocked")
@@ -148,7 +149,7 @@ func TestDrillFailingReceiver(t *testing.T) {
 	othersUntouched := d.guard("outbox_id <= 4713")
 	d.asOperator()
 	v := d.observe(expectedTexts{all: []string{"mail is failing with status 500"}})
-	if page := d.confirmation(admin.VerbRetry); !strings.Contains(page, "Retry 3 events for app/mail now?") {
+	if page := d.confirmation(inspect.VerbRetry); !strings.Contains(page, "Retry 3 events for app/mail now?") {
 		t.Errorf("the console's button: %s", page)
 	}
 
@@ -174,19 +175,19 @@ func TestDrillUnavailableReceiver(t *testing.T) {
 	v := d.observe(expectedTexts{all: []string{"mail is unavailable"}, status: cause, console: cause, ready: []string{"mail is away", "503"}})
 	crm.taken.waitFor(t, func(text string) bool { return len(strings.Fields(text)) == 1+orders })
 
-	d.follow(d.remedies(v, admin.ProblemAway)[0].Command, "4712", "4723")
+	d.follow(d.remedies(v, status.ProblemAway)[0].Command, "4712", "4723")
 	d.mail.status.Store(http.StatusOK)
 	d.mail.getsOrders(t, orders)
-	d.awaitNo(admin.ProblemAway)
+	d.awaitNo(status.ProblemAway)
 	d.ended("is unavailable")
 }
 
 // awaitNo waits for the end of a problem that takes seconds. It is cheaper than asking all tools.
-func (d *drill) awaitNo(kind admin.ProblemKind) {
+func (d *drill) awaitNo(kind status.ProblemKind) {
 	d.t.Helper()
 	pgtest.Eventually(d.t, func() error {
-		o, err := admin.Look(d.t.Context(), d.db.Pool)
-		if err == nil && slices.ContainsFunc(o.Problems, func(p admin.Problem) bool { return p.Kind == kind }) {
+		o, err := status.Look(d.t.Context(), d.db.Pool)
+		if err == nil && slices.ContainsFunc(o.Problems, func(p status.Problem) bool { return p.Kind == kind }) {
 			return fmt.Errorf("still %+v", o.Problems)
 		}
 		return err
@@ -203,11 +204,11 @@ func TestDrillPausedSubscriber(t *testing.T) {
 	crm.gets(t, "0 1 2")
 	d.asOperator()
 	v := d.observe(expectedTexts{all: []string{"mail is paused", "!is behind", "!restart"}})
-	if page := d.confirmation(admin.VerbResume); !strings.Contains(page, "outbox resume app/mail") {
+	if page := d.confirmation(inspect.VerbResume); !strings.Contains(page, "outbox resume app/mail") {
 		t.Errorf("the console's button: %s", page)
 	}
 
-	d.follow(d.remedies(v, admin.ProblemPaused)[0].Command, "mail gets events again")
+	d.follow(d.remedies(v, status.ProblemPaused)[0].Command, "mail gets events again")
 	d.delivered("1 2")
 	d.ended("is paused")
 	crm.gets(t, "0 1 2")
@@ -216,7 +217,7 @@ func TestDrillPausedSubscriber(t *testing.T) {
 // A person decides about each dead letter, so the printed command must only list them.
 func TestDrillDeadLetters(t *testing.T) {
 	t.Parallel()
-	for verb, bodies := range map[admin.Verb]string{admin.VerbRetry: "0 1", admin.VerbDiscard: "0"} {
+	for verb, bodies := range map[inspect.Verb]string{inspect.VerbRetry: "0 1", inspect.VerbDiscard: "0"} {
 		t.Run(string(verb), func(t *testing.T) {
 			t.Parallel()
 			d, crm := startTwoSinkDrill(t)
@@ -229,7 +230,7 @@ func TestDrillDeadLetters(t *testing.T) {
 			cause := []string{"crm: 410 Gone"}
 			v := d.observe(expectedTexts{all: []string{"2 dead letters"}, status: cause, console: cause})
 
-			d.follow(d.remedies(v, admin.ProblemDead)[0].Command, "4712", "410 Gone")
+			d.follow(d.remedies(v, status.ProblemDead)[0].Command, "4712", "410 Gone")
 			d.follow(d.offered("outbox dead show 4712", verb))
 			d.ended("410 Gone")
 			d.delivered("1")
@@ -249,7 +250,7 @@ func TestDrillOverdueEvents(t *testing.T) {
 	cause := []string{"no_reminders"}
 	v := d.observe(expectedTexts{all: []string{"1 scheduled event overdue", "A constraint or a trigger", "within five minutes"}, status: cause, console: cause})
 
-	d.follow(d.remedies(v, admin.ProblemOverdue)[0].Command, "remind-42", "no_reminders")
+	d.follow(d.remedies(v, status.ProblemOverdue)[0].Command, "remind-42", "no_reminders")
 	d.db.Exec(t, "ALTER TABLE events.outbox DROP CONSTRAINT no_reminders")
 	// Simulate the passing of time.
 	d.db.Exec(t, "UPDATE events.outbox_scheduled SET retry_at = retry_at - interval '5 min'")
@@ -285,7 +286,7 @@ func TestDrillMisspeltEnvelope(t *testing.T) {
 	v := d.observe(expectedTexts{status: cause, console: cause})
 
 	d.follow(printedSteps(t, "docs/operations.md")["Misspelt envelopes"][0], "UPDATE 1")
-	d.follow(d.offered(d.remedies(v, admin.ProblemFailing)[0].Command, admin.VerbRetry))
+	d.follow(d.offered(d.remedies(v, status.ProblemFailing)[0].Command, inspect.VerbRetry))
 	d.ended("expected fields")
 	if got := amounts.String(); got != "7\n" {
 		t.Errorf("the handler has got %q", got)

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -77,7 +77,7 @@ func TestDrillGroupIsDown(t *testing.T) {
 	d.publish(1)
 	v := d.observe(expectedTexts{all: []string{"Group search is down", "Start its program again", "!outbox run"}})
 
-	d.follow(d.remedies(v, admin.ProblemDown)[1].Command)
+	d.follow(d.remedies(v, status.ProblemDown)[1].Command)
 	d.ended("is down")
 	d.delivered("1")
 	eventually(t, d.db, "shop/mail", registeredNames)
@@ -91,7 +91,7 @@ func TestDrillSubscriberIsMissing(t *testing.T) {
 	d.publish(1)
 	v := d.observe(expectedTexts{all: []string{"shop/receipts is missing", "with this subscriber"}})
 
-	d.follow(d.remedies(v, admin.ProblemMissing)[1].Command)
+	d.follow(d.remedies(v, status.ProblemMissing)[1].Command)
 	d.ended("is missing")
 	d.delivered("1")
 	eventually(t, d.db, "shop/mail", registeredNames)
@@ -119,7 +119,7 @@ func TestDrillProgramsDifferAndEventsWait(t *testing.T) {
 			send(t, canary, syscall.SIGTERM)
 			v = d.observe(expectedTexts{all: []string{"for a new version of shop/canary", "!Another program"}})
 
-			d.follow(d.remedies(v, admin.ProblemAwaited)[1].Command)
+			d.follow(d.remedies(v, status.ProblemAwaited)[1].Command)
 			d.ended("new version")
 			d.delivered("1")
 			eventually(t, d.db, "shop/mail", registeredNames)

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -59,7 +59,7 @@ func TestDrillLeftoverLocks(t *testing.T) {
 			v := d.observe(expectedTexts{all: want, status: []string{"partly served"}})
 
 			d.url = d.db.URL
-			d.follow(d.remedies(v, admin.ProblemStuck)[0].Command)
+			d.follow(d.remedies(v, status.ProblemStuck)[0].Command)
 			d.ended("not a worker")
 			d.delivered("1")
 			d.keptItsSession()

@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // asHungService has a connection URL, and turns the test binary into [runHungService].
@@ -65,7 +65,7 @@ func TestDrillServiceOutlivesItsWorker(t *testing.T) {
 	d.url = other.URL
 	v := d.observe(expectedTexts{all: []string{"mail is stuck", fmt.Sprint("kill -9 ", service.Process.Pid)}})
 
-	remedies := d.remedies(v, admin.ProblemStuck)
+	remedies := d.remedies(v, status.ProblemStuck)
 	d.follow(remedies[0].Command)
 	said.waitFor(t, contains("closing the pool"))
 	d.follow(remedies[1].Command)

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
@@ -36,7 +36,7 @@ func TestDrillLockedTable(t *testing.T) {
 			cause := []string{fmt.Sprintf("%s is locked by session %d", tt.table, holder), "<b>deploy", "idle in transaction"}
 			v := d.observe(expectedTexts{all: cause, ready: append(slices.Clone(cause), "!not ready")})
 
-			d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
+			d.follow(d.remedies(v, status.ProblemLocked)[0].Command)
 			d.ended("is locked by")
 			d.publish(1)
 			d.delivered("1")
@@ -60,7 +60,7 @@ func TestDrillLockQueue(t *testing.T) {
 	t.Cleanup(migration.Wait) // The test's context ends first.
 	v := d.observe(expectedTexts{all: cause, ready: cause})
 
-	d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
+	d.follow(d.remedies(v, status.ProblemLocked)[0].Command)
 	d.ended("is locked by")
 	if _, err := report.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Errorf("the report was disturbed: %v", err)
@@ -81,7 +81,7 @@ func TestDrillLockOfPreparedTransaction(t *testing.T) {
 	cause := []string{"events.outbox is locked by prepared transaction 'it''s'"}
 	v := d.observe(expectedTexts{all: cause, ready: cause})
 
-	d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
+	d.follow(d.remedies(v, status.ProblemLocked)[0].Command)
 	d.ended("is locked by")
 	d.db.Exec(t, "COMMIT PREPARED 'other'")
 }
@@ -104,7 +104,7 @@ func TestDrillLockedEvent(t *testing.T) {
 			}
 			v := d.observe(want)
 
-			d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
+			d.follow(d.remedies(v, status.ProblemLocked)[0].Command)
 			d.ended("is locked by")
 			d.delivered("1")
 			d.keptItsSession()

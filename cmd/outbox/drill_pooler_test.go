@@ -8,9 +8,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // Publishers that wait for a lock take all sessions of the pooler.
@@ -40,7 +40,7 @@ func TestDrillPoolerFilledByLock(t *testing.T) {
 	d.url = d.db.URL
 	v := d.observe(expectedTexts{all: cause, ready: cause})
 
-	d.follow(d.remedies(v, admin.ProblemLocked)[0].Command)
+	d.follow(d.remedies(v, status.ProblemLocked)[0].Command)
 	d.ended("is locked by")
 	d.publish(1)
 	d.delivered("1")
@@ -61,10 +61,10 @@ func TestDrillPoolerKeepsReadOnlySessions(t *testing.T) {
 	d.publishLate(1)
 	v := d.observe(expectedTexts{all: []string{"is read-only", "let any pooler reconnect"}, ready: []string{"cannot be marked", "is read-only"}})
 
-	d.follow(d.remedies(v, admin.ProblemReadOnly)[0].Command)
+	d.follow(d.remedies(v, status.ProblemReadOnly)[0].Command)
 	v = d.observe(expectedTexts{all: []string{"A pooler keeps sessions", "!is stuck", "!may be slow"}, ready: []string{"read-only"}})
 	d.eventually(func() error { // The session may be busy at that moment.
-		d.follow(d.remedies(v, admin.ProblemMarks)[0].Command)
+		d.follow(d.remedies(v, status.ProblemMarks)[0].Command)
 		return d.checkWritable(pooler)
 	})
 	d.ended("read-only")

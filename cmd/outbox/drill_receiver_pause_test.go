@@ -20,10 +20,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // quota is a receiver that refuses calls with Retry-After while it is used up.
@@ -116,7 +116,7 @@ func (d *pauseDrill) awaitStatistics() {
 // wayOut returns the last command that status prints for an unavailable receiver.
 func (d *pauseDrill) wayOut(v *toolOutputs) string {
 	d.t.Helper()
-	remedies := d.remedies(v, admin.ProblemAway)
+	remedies := d.remedies(v, status.ProblemAway)
 	return remedies[len(remedies)-1].Command
 }
 
@@ -274,7 +274,7 @@ func TestReceiverPauseOfAPausedSubscriber(t *testing.T) {
 	v := d.observe(expectedTexts{status: texts, console: texts, doctor: texts[:1], ready: degradedBy429})
 	d.follow("outbox events retry --state retrying", "until an operator resumes it")
 	d.shows("/confirm?do=resume&subscriber=shop/mail", "also ends the pause")
-	d.follow(d.remedies(v, admin.ProblemPaused)[0].Command, "gets events again")
+	d.follow(d.remedies(v, status.ProblemPaused)[0].Command, "gets events again")
 	d.quota.accepts(t, 1)
 }
 
@@ -286,8 +286,8 @@ func TestReceiverPauseInTwoReplicas(t *testing.T) {
 	d.startWorker(d.db, "--group=shop")
 	d.probe = ""
 	d.eventually(func() error {
-		workers, err := admin.FindWorkers(t.Context(), d.db.Pool)
-		if len(workers.Owners) != 2 || slices.ContainsFunc(workers.Owners, func(o admin.Owner) bool { return o.Partitions != 32 }) {
+		workers, err := status.FindWorkers(t.Context(), d.db.Pool)
+		if len(workers.Owners) != 2 || slices.ContainsFunc(workers.Owners, func(o status.Owner) bool { return o.Partitions != 32 }) {
 			return errors.Join(err, fmt.Errorf("the replicas do not share the work: %+v", workers))
 		}
 		return nil

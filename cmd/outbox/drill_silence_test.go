@@ -17,11 +17,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // succeeds runs a command on the drill's database, and returns its output.
@@ -61,7 +61,7 @@ func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 		t.Run(strings.Join(mode, " "), func(t *testing.T) {
 			t.Parallel()
 			d := newDrill(t, pgtest.Database(t))
-			expect := func(verdict admin.Verdict, texts ...string) {
+			expect := func(verdict status.Verdict, texts ...string) {
 				t.Helper()
 				// The tools read at different moments, so they can differ while a session ends.
 				d.eventually(func() error {
@@ -69,7 +69,7 @@ func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 					fails := slices.ContainsFunc(v.findings, func(f doctor.Finding) bool {
 						return f.Check == "workers" && f.Result == doctor.ResultProblem
 					})
-					if v.report.Verdict != verdict || fails != (verdict == admin.Bad) {
+					if v.report.Verdict != verdict || fails != (verdict == status.Bad) {
 						return fmt.Errorf("want the verdict %s: %s", verdict, v)
 					}
 					if strings.Contains(v.doctor, "nobody delivers") && !strings.Contains(v.doctor, v.report.Summary[1:20]) {
@@ -82,26 +82,26 @@ func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 			if slices.Contains(mode, "--group=shop") {
 				name = "shop/mail"
 			}
-			expect(admin.Bad, "Nobody delivers", "No worker is connected")
+			expect(status.Bad, "Nobody delivers", "No worker is connected")
 
 			d.drain(append(mode, "--next-run-within=1ms")...)
-			expect(admin.Bad, "Nobody delivers", "was due by")
+			expect(status.Bad, "Nobody delivers", "was due by")
 			d.drain(mode...)
-			expect(admin.Bad, "Nobody delivers", "!due by")
+			expect(status.Bad, "Nobody delivers", "!due by")
 			d.drain(append(mode, "--next-run-within=1h")...)
 			d.publishLate(1)
 			d.db.Exec(t, `SELECT events.schedule('k', now() + interval '1 h', 'order', 1, 'Due', '0');
 				UPDATE events.outbox_scheduled SET due_at = now() - interval '10 min'`)
-			expect(admin.Well, "Delivering on a schedule", "between runs", "is due by", "!standing by")
+			expect(status.Well, "Delivering on a schedule", "between runs", "is due by", "!standing by")
 			d.succeeds("pause", name)
-			expect(admin.Warn, "is paused")
+			expect(status.Warn, "is paused")
 
 			d.startWorker(d.db, mode...)
-			expect(admin.Warn, "is paused", "!between runs")
+			expect(status.Warn, "is paused", "!between runs")
 			standby := d.startProcess(d.db, append(mode, "--sink", "mail="+d.mail.url)...)
 			d.freeze(standby)
 			d.stopWorker()
-			expect(admin.Bad, "Nobody delivers", "has not taken over", "!No worker", "!program again")
+			expect(status.Bad, "Nobody delivers", "has not taken over", "!No worker", "!program again")
 		})
 	}
 }

@@ -18,15 +18,15 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/cmd/outbox/internal/status"
+	statuscmd "github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // drill rehearses an incident of the runbook on a real server:
@@ -132,10 +132,10 @@ type expectedTexts struct {
 type toolOutputs struct {
 	status, doctor, console string // as text, with single spaces
 	report                  struct {
-		Verdict  admin.Verdict
+		Verdict  status.Verdict
 		Headline string
 		Summary  string
-		Problems []status.ProblemJSON
+		Problems []statuscmd.ProblemJSON
 	}
 	findings []doctor.Finding
 	ready    struct {
@@ -249,8 +249,8 @@ func (d *drill) pageOn(pool *pgxpool.Pool, path string) (string, error) {
 
 func (v *toolOutputs) show(want expectedTexts, probed bool) error {
 	errs := []error{
-		hasTexts("status", v.status, slices.Concat(want.all, want.status), admin.Unchecked),
-		hasTexts("the console", v.console, slices.Concat(want.all, want.console), admin.Unchecked),
+		hasTexts("status", v.status, slices.Concat(want.all, want.status), status.Unchecked),
+		hasTexts("the console", v.console, slices.Concat(want.all, want.console), status.Unchecked),
 		hasTexts("doctor", v.doctor, slices.Concat(want.all, want.doctor), "see `outbox status`"),
 	}
 	switch {
@@ -287,7 +287,7 @@ func (v *toolOutputs) agree() error {
 	for _, p := range v.report.Problems {
 		same = append(same, words.SingleSpaced(p.Title))
 		// For the other problems, the console has buttons.
-		if p.Remedies[0].When != "" && p.Kind != admin.ProblemFailing {
+		if p.Remedies[0].When != "" && p.Kind != status.ProblemFailing {
 			same = append(same, p.Do)
 		}
 		for _, f := range v.findings {
@@ -297,10 +297,10 @@ func (v *toolOutputs) agree() error {
 		}
 	}
 	errs = append(errs, hasTexts("status", v.status, same, ""), hasTexts("the console", v.console, same, ""))
-	if v.report.Verdict == admin.Bad && strings.Contains(v.doctor, "✓ a worker delivers") {
+	if v.report.Verdict == status.Bad && strings.Contains(v.doctor, "✓ a worker delivers") {
 		errs = append(errs, errors.New("only doctor says that a worker delivers"))
 	}
-	if v.report.Verdict == admin.Well && v.ready.Status == "not ready" {
+	if v.report.Verdict == status.Well && v.ready.Status == "not ready" {
 		errs = append(errs, errors.New("status is healthy beside a worker that is not ready"))
 	}
 	if v.report.Headline != "" && (strings.Contains(v.doctor, "cannot reach") || strings.Contains(v.doctor, "conn closed")) {
@@ -315,9 +315,9 @@ func (v *toolOutputs) agree() error {
 }
 
 // remedies returns what status prints for its only problem of a kind.
-func (d *drill) remedies(v *toolOutputs, kind admin.ProblemKind) []admin.Remedy {
+func (d *drill) remedies(v *toolOutputs, kind status.ProblemKind) []status.Remedy {
 	d.t.Helper()
-	found := slices.DeleteFunc(slices.Clone(v.report.Problems), func(p status.ProblemJSON) bool { return p.Kind != kind })
+	found := slices.DeleteFunc(slices.Clone(v.report.Problems), func(p statuscmd.ProblemJSON) bool { return p.Kind != kind })
 	if len(found) != 1 {
 		d.t.Fatalf("%d problems of the kind %s: %s", len(found), kind, v.status)
 	}
@@ -355,8 +355,8 @@ func (d *drill) ended(gone ...string) {
 			return err
 		}
 		switch all := v.String(); {
-		case v.report.Verdict == "" || v.report.Verdict == admin.Bad,
-			slices.ContainsFunc(v.report.Problems, func(p status.ProblemJSON) bool { return p.Kind != admin.ProblemDead }),
+		case v.report.Verdict == "" || v.report.Verdict == status.Bad,
+			slices.ContainsFunc(v.report.Problems, func(p statuscmd.ProblemJSON) bool { return p.Kind != status.ProblemDead }),
 			d.probe != "" && (v.ready.Status != "ready" || v.ready.Degraded),
 			slices.ContainsFunc(gone, func(text string) bool { return strings.Contains(all, text) }):
 			return fmt.Errorf("the incident goes on:\n%s", v)

@@ -19,12 +19,12 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // startProcess starts a worker as a process of its own, and waits until it is ready.
@@ -113,7 +113,7 @@ func TestDrillFullPool(t *testing.T) {
 		all:   []string{"connection pool is full", "pool_max_conns", fmt.Sprint("process ", os.Getpid()), "Free the connections", "!may be slow", "!is stuck"},
 		ready: []string{"not ready", "connection pool is full"},
 	})
-	check := d.remedies(v, admin.ProblemWorker)[0].Command
+	check := d.remedies(v, status.ProblemWorker)[0].Command
 	mountedSays := func(texts ...string) {
 		t.Helper()
 		d.eventually(func() error {
@@ -164,7 +164,7 @@ func testDrillFailingHook(t *testing.T, g workerGroup) {
 
 	broken.Store(false)
 	d.ended("cannot mark")
-	d.follow(d.remedies(v, admin.ProblemMarks)[0].Command, "Delivering")
+	d.follow(d.remedies(v, status.ProblemMarks)[0].Command, "Delivering")
 	d.delivered("1")
 }
 
@@ -186,12 +186,12 @@ func testDrillFrozenWorker(t *testing.T, g workerGroup) {
 	})
 	send(t, frozen, syscall.SIGSTOP)
 	eventually(t, d.db, true, `SELECT bool_or(state_change < now() - $1::interval) FROM pg_stat_activity
-		WHERE datname = current_database() AND application_name LIKE 'outbox/owner%'`, admin.SilentAfter)
+		WHERE datname = current_database() AND application_name LIKE 'outbox/owner%'`, status.SilentAfter)
 	d.publish(1)
 	v := d.observe(expectedTexts{all: []string{"may hang", fmt.Sprint("process ", frozen.Process.Pid), "has been silent for"}})
 
 	// The replica starts only afterwards, since it would end that session by itself.
-	d.follow(d.remedies(v, admin.ProblemStuck)[0].Command)
+	d.follow(d.remedies(v, status.ProblemStuck)[0].Command)
 	eventually(t, d.db, 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox/owner%'")
 	d.startWorker(d.db, g.flag(), "--single")
 	d.ended("may hang")
@@ -210,7 +210,7 @@ func TestDrillHangingHandler(t *testing.T) {
 	stuck := d.startProcess(d.db, "--sink", "mail="+hanging.URL, "--handler-timeout", "1h", "--shutdown-grace", "1ms")
 	d.publishLate(1)
 	v := d.observe(expectedTexts{all: []string{"mail is behind", "!restart"}, status: []string{"may be slow", fmt.Sprint("process ", stuck.Process.Pid)}})
-	d.follow(d.remedies(v, admin.ProblemSlow)[0].Command, "4712")
+	d.follow(d.remedies(v, status.ProblemSlow)[0].Command, "4712")
 
 	// A worker has a grace period of one minute after its start. This role cannot see the start
 	// time, so the test need not wait.
@@ -218,7 +218,7 @@ func TestDrillHangingHandler(t *testing.T) {
 	d.url = other.URL
 	v = d.observe(expectedTexts{all: []string{"mail is stuck", "settle_failing"}})
 
-	d.follow(d.remedies(v, admin.ProblemStuck)[0].Command)
+	d.follow(d.remedies(v, status.ProblemStuck)[0].Command)
 	eventually(t, d.db, 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox/listener%'")
 	d.startWorker(d.db)
 	d.ended("is stuck")
@@ -236,7 +236,7 @@ func TestDrillDirectAddressIsCut(t *testing.T) {
 	v := d.observe(expectedTexts{all: []string{"notifications do not arrive"}, status: []string{"direct address"}, ready: []string{"!not ready", direct.Addr()}})
 
 	withItsSettings := "OUTBOX_LISTEN_URL=" + words.Shell(d.db.Through(t, direct)) + " "
-	d.shell("! "+withItsSettings+d.remedies(v, admin.ProblemDegraded)[0].Command, "cannot reach PostgreSQL at "+direct.Addr())
+	d.shell("! "+withItsSettings+d.remedies(v, status.ProblemDegraded)[0].Command, "cannot reach PostgreSQL at "+direct.Addr())
 	direct.Heal()
 	d.ended("do not arrive")
 	d.publish(1)
@@ -298,7 +298,7 @@ func TestDrillStalledOutput(t *testing.T) {
 
 	readAgain()
 	d.ended("has taken nothing")
-	d.follow(d.remedies(v, admin.ProblemWorker)[0].Command, "Delivering")
+	d.follow(d.remedies(v, status.ProblemWorker)[0].Command, "Delivering")
 	d.delivered("1")
 }
 
@@ -317,6 +317,6 @@ func TestDrillWorkerWithoutSession(t *testing.T) {
 
 	direct.Heal()
 	d.ended("cannot open its session")
-	d.follow(d.remedies(v, admin.ProblemWorker)[0].Command, "Delivering")
+	d.follow(d.remedies(v, status.ProblemWorker)[0].Command, "Delivering")
 	d.delivered("1")
 }

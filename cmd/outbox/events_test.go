@@ -11,10 +11,10 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -112,7 +112,7 @@ func TestShow(t *testing.T) {
 	if o := outboxOn(t, db, "events", "show", fmt.Sprint(later)).succeeds(t); !strings.Contains(o.stdout, fmt.Sprintf("waits for  event %d of its aggregate, which is retrying", id)) {
 		t.Errorf("%s", o.stdout)
 	}
-	var detail admin.Detail
+	var detail inspect.Detail
 	o = outboxOn(t, db, "events", "show", fmt.Sprint(id), "-o", "json").succeeds(t)
 	if err := json.Unmarshal([]byte(o.stdout), &detail); err != nil || detail.LaterWaiting != 2 || !strings.Contains(o.stdout, "12345678901234567890") {
 		t.Errorf("%v: %s", err, o.stdout)

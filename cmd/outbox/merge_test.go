@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -22,7 +22,7 @@ func (b *brokenOutbox) serve(group string, r release) {
 	stop := b.start(group, r)
 	b.eventually(func() error {
 		for name := range r {
-			pending, err := admin.FindOldest(b.t.Context(), b.db.Pool, admin.Filter{State: states.Pending, Subscriber: groups.Stored(group, name)}, 1)
+			pending, err := inspect.FindOldest(b.t.Context(), b.db.Pool, inspect.Filter{State: states.Pending, Subscriber: groups.Stored(group, name)}, 1)
 			if err != nil || len(pending) > 0 {
 				return errors.Join(err, fmt.Errorf("%s has not received %v", name, pending))
 			}

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // retryLayouts has the flags for each way in which the failures of the sink "hook" are stored.
@@ -96,7 +96,7 @@ func TestIdleWorkerRecordsItsLimits(t *testing.T) {
 	db := pgtest.Database(t)
 	startWorker(t, db, "--group", "app", "--sink", "a=discard b=discard c=discard", "--sink-max-attempts", "a=1 b=500")
 	pgtest.Eventually(t, func() error {
-		o, err := admin.Look(t.Context(), db.Pool)
+		o, err := status.Look(t.Context(), db.Pool)
 		if err != nil {
 			return err
 		}

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/cmd/outbox/internal/status"
+	statuscmd "github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 var errTimedOut = errors.New("the report has timed out")
@@ -23,9 +23,9 @@ var agedOperations = agedDrills{
 	"Operations": func(t *testing.T, a *agedDrill) {
 		a.services.start()
 		a.asOperator()
-		var report struct{ Problems []status.ProblemJSON }
+		var report struct{ Problems []statuscmd.ProblemJSON }
 		a.readJSON(a.take("status"), &report)
-		if len(report.Problems) == 0 || slices.ContainsFunc(report.Problems, func(p status.ProblemJSON) bool { return p.Kind != admin.ProblemDead }) {
+		if len(report.Problems) == 0 || slices.ContainsFunc(report.Problems, func(p statuscmd.ProblemJSON) bool { return p.Kind != status.ProblemDead }) {
 			t.Errorf("got the problems %+v, want only the dead letters", report.Problems)
 		}
 		a.shell(a.take("doctor")+" || test $? = 1", "dead letters")
@@ -51,9 +51,9 @@ var agedOperations = agedDrills{
 		a.services.start()
 		a.pay(500)
 		a.asOperator()
-		var list struct{ Groups []status.GroupJSON }
+		var list struct{ Groups []statuscmd.GroupJSON }
 		a.readJSON(a.take("list"), &list)
-		if !slices.ContainsFunc(list.Groups, func(g status.GroupJSON) bool { return g.Name == "search" && g.Lacks == 500 && g.Dead == 600 }) {
+		if !slices.ContainsFunc(list.Groups, func(g statuscmd.GroupJSON) bool { return g.Name == "search" && g.Lacks == 500 && g.Dead == 600 }) {
 			t.Errorf("got %+v, want search with a lag of 500, and 600 dead letters", list.Groups)
 		}
 		a.do("forget")

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 func TestPoolerThatRenamesSessions(t *testing.T) {
@@ -19,7 +19,7 @@ func TestPoolerThatRenamesSessions(t *testing.T) {
 	insert(t, db, 1)
 	worker.stdout.waitFor(t, lines(1))
 
-	var status struct{ Workers admin.Workers }
+	var status struct{ Workers status.Workers }
 	err := json.Unmarshal([]byte(outboxOn(t, pooler, "status", "-o", "json").succeeds(t).stdout), &status)
 	if w := status.Workers; err != nil || len(w.Owners) != 1 || w.Owners[0].Destination != "stdout" || w.Listeners == 0 {
 		t.Errorf("status finds %+v (%v)", w, err)

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -16,7 +16,7 @@ func statusOf(t *testing.T, db *pgtest.DB) (s struct {
 	Problems                                    []struct{ Kind, Title, Do string }
 	Pending, Held, Retrying, Dead               int
 	SchemaVersion                               int `json:"schema_version"`
-	Workers                                     admin.Workers
+	Workers                                     status.Workers
 },
 ) {
 	t.Helper()

@@ -19,10 +19,10 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/installed"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 var shots = flag.String("shots", "", "a folder for a picture of each screen")
@@ -274,7 +274,7 @@ func TestWithoutScript(t *testing.T) {
 	b.press(t, `a[href="subscriber?name=search"]`)
 	b.press(t, `a[href^="replay?"]`)
 	until(t, "search has all its events", func() bool {
-		size, err := admin.Replay(t.Context(), n.db.Pool, "search", admin.ReplayOptions{DryRun: true})
+		size, err := actions.Replay(t.Context(), n.db.Pool, "search", actions.ReplayOptions{DryRun: true})
 		return err == nil && size.Events == 10
 	})
 	b.press(t, submit)

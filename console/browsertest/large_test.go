@@ -9,10 +9,10 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/largeapp"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // clippedTexts lists the texts that do not fit into their elements. Commands and tabs may scroll.
@@ -30,7 +30,7 @@ func TestLargeApplication(t *testing.T) {
 	db.Exec(t, "SELECT events.publish('invoice', 1, $1)", unwanted)
 	db.Exec(t, "SELECT events.schedule('remind/1', now() + '1h', 'invoice', 1, $1)", largeapp.FailingType)
 	until(t, "the event without a subscriber is dead", func() bool {
-		o, err := admin.Look(t.Context(), db.Pool)
+		o, err := status.Look(t.Context(), db.Pool)
 		return err == nil && o.Dead > largeapp.FailedEvents && len(o.Workers.Owners) == 3
 	})
 

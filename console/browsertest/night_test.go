@@ -19,9 +19,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -101,7 +101,7 @@ func badNight(t *testing.T, events int) *night {
 		FROM generate_series(1, 4) i`)
 	n.seedHistory(t)
 	until(t, "all have failed", func() bool {
-		o, err := admin.Look(t.Context(), n.db.Pool)
+		o, err := status.Look(t.Context(), n.db.Pool)
 		return err == nil && int(o.Retrying) > len(orders)*9/10 && o.Dead == 2 && o.Rates.Failed.Now() > 0
 	})
 	return n

@@ -15,10 +15,10 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -77,7 +77,7 @@ func newComplaint(t *testing.T) *complaint {
 func (c *complaint) waitForDeadLetters(t *testing.T, n int) {
 	t.Helper()
 	until(t, fmt.Sprint(n, " dead letters"), func() bool {
-		d, err := admin.Show(t.Context(), c.db.Pool, 17)
+		d, err := inspect.Show(t.Context(), c.db.Pool, 17)
 		if err != nil {
 			t.Fatal(err)
 		}

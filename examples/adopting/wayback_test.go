@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/examples/adopting/internal/billingdb"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 // TestWayBack runs the guide's SQL for going back to the poller on each state in which a worker can
@@ -51,12 +51,12 @@ func TestWayBack(t *testing.T) {
 	db.Exec(t, registerPoller)
 	drain(t, billing)
 	drain(t, pilot)
-	err := admin.Forget(t.Context(), db.Pool, "own-poller")
+	err := actions.Forget(t.Context(), db.Pool, "own-poller")
 	if err != nil {
 		t.Fatal(err)
 	}
 	drain(t, billing)
-	_, err = admin.Replay(t.Context(), db.Pool, "billing/ledger", admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
+	_, err = actions.Replay(t.Context(), db.Pool, "billing/ledger", actions.ReplayOptions{Since: time.Now().Add(-time.Hour)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestWayBack(t *testing.T) {
 	for _, script := range wayBack {
 		db.Exec(t, script)
 	}
-	err = admin.ForgetGroup(t.Context(), db.Pool, "billing")
+	err = actions.ForgetGroup(t.Context(), db.Pool, "billing")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/migrations"
 )
@@ -138,7 +138,7 @@ func TestScheduleSQLInLatin1(t *testing.T) {
 		if err := errors.Join(err, schedule(), schedule(), tx.Commit()); err != nil {
 			t.Fatal(err)
 		}
-		list, err := admin.ListScheduled(ctx, db.Pool, admin.ScheduledFilter{})
+		list, err := inspect.ListScheduled(ctx, db.Pool, inspect.ScheduledFilter{})
 		if err != nil || len(list) != 1 || list[0].Key != "Müller's" || list[0].EventType != "Fällig" || !list[0].DueAt.Equal(time.Unix(60, 1000)) {
 			t.Errorf("%s: scheduled = %+v (%v), want one event with its umlauts, due at the next microsecond", driver, list, err)
 		}

@@ -17,11 +17,12 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/console"
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/migrations"
 )
@@ -125,7 +126,7 @@ func TestFullPool(t *testing.T) {
 	}()
 	looked := make(chan error, 1)
 	go func() {
-		_, err := admin.Look(t.Context(), pool)
+		_, err := status.Look(t.Context(), pool)
 		looked <- err
 	}()
 	overview := httptest.NewRequest(http.MethodGet, "/", nil)
@@ -165,7 +166,7 @@ func TestReadOnlyConnectionsAreReplaced(t *testing.T) {
 	pages, err := console.New(console.Config{DB: pool})
 	expect.NoError(t, err)
 	serve(pages, httptest.NewRequest(http.MethodGet, "/", nil))
-	_, err = admin.Pause(t.Context(), pool, "billing/sql", admin.Order{})
+	_, err = actions.Pause(t.Context(), pool, "billing/sql", actions.Order{})
 	expect.NoError(t, err)
 }
 

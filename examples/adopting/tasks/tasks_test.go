@@ -10,10 +10,11 @@ import (
 	"github.com/hibiken/asynq"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/documented"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -140,9 +141,9 @@ func (s *service) publish(subscription, amount int) (data string) {
 // resend repeats all delivered events, as `outbox events resend` does.
 func (s *service) resend() {
 	s.t.Helper()
-	ids, err := admin.FindHandled(s.t.Context(), s.db.Pool, admin.Filter{})
+	ids, err := actions.FindHandled(s.t.Context(), s.db.Pool, inspect.Filter{})
 	expect.NoError(s.t, err)
-	_, err = admin.Resend(s.t.Context(), s.db.Pool, ids, "billing/receipts", admin.Order{})
+	_, err = actions.Resend(s.t.Context(), s.db.Pool, ids, "billing/receipts", actions.Order{})
 	expect.NoError(s.t, err)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/group/history"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -106,7 +107,7 @@ func TestCatalogueGoesByRegisteredTypes(t *testing.T) {
 			('old', '', NULL, '{%}', NULL), ('old too', '', NULL, '{%}', NULL),
 			('narrowed', '', '{Paid}', '{Paid}', NULL), ('gone', '', '{*}', '{%}', now()),
 			('a/down', 'a', '{Order*}', '{Order%}', NULL), ('a/missing', 'a', '{*}', '{%}', now()), ('b/other', 'b', '{Pay*}', '{Pay%}', NULL)`)
-	types, _, err := admin.Catalogue(t.Context(), o.db.Pool)
+	types, _, err := status.Catalogue(t.Context(), o.db.Pool)
 	if err != nil || len(types) != 1 {
 		t.Fatal(len(types), err)
 	}

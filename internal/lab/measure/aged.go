@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/measure/stats"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/tempdb/aged"
 	"github.com/outbox/outbox/migrations"
 )
@@ -147,7 +147,7 @@ func timeOnce(ctx context.Context, db *Database, group string) (time.Duration, e
 func timeStatus(ctx context.Context, db *Database, _ string) (time.Duration, error) {
 	db.pool.Reset()
 	began := time.Now()
-	_, err := admin.Look(ctx, db.pool)
+	_, err := status.Look(ctx, db.pool)
 	return time.Since(began), err
 }
 

@@ -153,7 +153,7 @@ func (h *subscriptionHistory) withRetired(all []Outcome) []Outcome {
 }
 
 // standbysAwaiting returns the subscribers that will receive the event when a standby replica takes
-// over. Such a standby subscribes to types that the active workers skip: see admin.Awaited.
+// over. Such a standby subscribes to types that the active workers skip: see status.Awaited.
 func standbysAwaiting(ctx context.Context, r *states.Roster, id int64) (subscribers []string, err error) {
 	groups := make(map[string]bool)
 	for _, m := range r.Members {

@@ -1,5 +1,5 @@
 // Package problem decides what `outbox status` and the console report: the problems, their remedies
-// and the verdict. admin.Look reads the [Facts], and [Facts.Diagnose] turns them into a [Report].
+// and the verdict. status.Look reads the [Facts], and [Facts.Diagnose] turns them into a [Report].
 // The package runs no query and reads no clock. The tables of examples in its tests are its
 // specification: examples_test.go explains them.
 package problem
@@ -19,7 +19,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/schema"
 )
 
-// Report is the diagnosis of an outbox. admin.Overview documents the fields.
+// Report is the diagnosis of an outbox. status.Overview documents the fields.
 type Report struct {
 	Verdict           Verdict
 	Headline, Summary string
@@ -29,7 +29,7 @@ type Report struct {
 // Verdict rates the health of an outbox.
 type Verdict string
 
-// The verdicts, which admin.Verdict documents.
+// The verdicts, which status.Verdict documents.
 const (
 	Well Verdict = "well"
 	Warn Verdict = "warn"

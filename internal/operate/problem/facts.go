@@ -41,7 +41,7 @@ type Facts struct {
 	// Protection says whether this is production or a copy. It is zero if that is unknown.
 	Protection schema.Protection
 
-	// These are as in admin.Overview.
+	// These are as in status.Overview.
 	At                      time.Time
 	Standby                 bool
 	SchemaVersion           int
@@ -72,7 +72,7 @@ func NewFacts() *Facts {
 	}
 }
 
-// Group holds the facts about a group. Fields without a comment are as in admin.Group.
+// Group holds the facts about a group. Fields without a comment are as in status.Group.
 type Group struct {
 	Name                           string
 	Owners, StandingBy, Differing  []Worker
@@ -90,7 +90,7 @@ type Group struct {
 	LastRun          presence.Run // its last drain, or the zero value
 }
 
-// Worker holds the facts about a session. Fields without a comment are as in admin.Owner.
+// Worker holds the facts about a session. Fields without a comment are as in status.Owner.
 type Worker struct {
 	PID               int32
 	User, Application string
@@ -104,7 +104,7 @@ type Worker struct {
 }
 
 // Subscriber holds the facts about a subscriber. Fields without a comment are as in
-// admin.SubscriberStatus.
+// status.SubscriberStatus.
 type Subscriber struct {
 	Name, Group                     string
 	PausedAt, AwaySince, FailsSince *time.Time
@@ -121,7 +121,7 @@ type Subscriber struct {
 	Pauses []WorkerPause // the pauses that its receiver has requested, as from [PausesOf]
 }
 
-// Awaited is a subscription that the active workers do not serve, as in admin.Awaited.
+// Awaited is a subscription that the active workers do not serve, as in status.Awaited.
 type Awaited struct {
 	Subscriber string
 	Types      []string

@@ -18,7 +18,7 @@ import (
 // noon is the time of every diagnosis.
 var noon = time.Date(2030, 5, 6, 12, 0, 0, 0, time.UTC)
 
-// outbox describes the situation that admin.Look finds.
+// outbox describes the situation that status.Look finds.
 type outbox struct {
 	*problem.Facts
 	group  problem.Group // the group that an example is about; Facts.Groups has any others

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/problem"
 )
 
@@ -109,7 +109,7 @@ func FuzzPhrases(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, lastError string) {
 		for _, phrase := range problem.Phrases(lastError) {
-			err := admin.Filter{ErrorContains: phrase}.Validate()
+			err := inspect.Filter{ErrorContains: phrase}.Validate()
 			if err != nil {
 				t.Errorf("a filter refuses the phrase %q: %v", phrase, err)
 			}

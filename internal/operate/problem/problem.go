@@ -2,7 +2,7 @@ package problem
 
 import "github.com/outbox/outbox/internal/operate/states"
 
-// Problem is one condition that needs attention. admin.Problem documents the fields.
+// Problem is one condition that needs attention. status.Problem documents the fields.
 type Problem struct {
 	Kind              Kind
 	Title, Text       string
@@ -32,7 +32,7 @@ type ErrorCount struct {
 // Kind classifies a problem.
 type Kind string
 
-// The kinds, which admin.ProblemKind documents. Package incident has those of the database.
+// The kinds, which status.ProblemKind documents. Package incident has those of the database.
 const (
 	KindAway      Kind = "away"
 	KindFailing   Kind = "failing"

@@ -16,7 +16,7 @@ import (
 )
 
 // FaultAdvice holds the texts that explain one kind of worker fault to operators. Workers report
-// their current fault to the database (see package presence), and admin.Look turns it into a
+// their current fault to the database (see package presence), and status.Look turns it into a
 // [Problem].
 type FaultAdvice struct {
 	kind  Kind

@@ -54,7 +54,7 @@ func (q Query) Validate() error {
 	return err
 }
 
-// Result is what one step has found. admin.SearchResult documents the fields.
+// Result is what one step has found. inspect.SearchResult documents the fields.
 type Result struct {
 	Events   []states.Event
 	Next     *int64
@@ -62,7 +62,7 @@ type Result struct {
 	Reached  *time.Time
 }
 
-// Step is the state of one call of admin.Search.
+// Step is the state of one call of inspect.Search.
 type Step struct {
 	Roster *states.Roster
 	Filter states.Filter

@@ -8,7 +8,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// Counter counts outstanding deliveries in total, per group and per subscriber, for admin.Look
+// Counter counts outstanding deliveries in total, per group and per subscriber, for status.Look
 // and admin.CountBacklog.
 //
 // Counting stops just above limit, so that it stays cheap on a large table. The limit applies to

@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// Filter is an admin.Filter whose aggregate name is resolved.
+// Filter is an inspect.Filter whose aggregate name is resolved.
 type Filter struct {
 	State         State
 	AggregateType string

@@ -14,7 +14,7 @@ import (
 const FirstScanSize = 250
 
 // ScanPage calls visit for one page of the events that match f, in page order. It returns the value
-// for admin.Listing.Next.
+// for inspect.Listing.Next.
 //
 // No index contains an event's state, so a scan has two stages. First, several sources (see
 // [Source]) find candidate ids through indexes, each examining at most scanLimit events. Then the
@@ -285,8 +285,8 @@ func (r *Roster) idsFromOwed(
 	return found.Ids, err == nil && found.Longest <= limit, err
 }
 
-// ScanParts is a faster [Roster.ScanPage] for admin.Count and admin.Find, which only need to know
-// which deliveries match. The events passed to visit may have only ID and LackedBy set.
+// ScanParts is a faster [Roster.ScanPage] for inspect.Count and inspect.Find, which only need to
+// know which deliveries match. The events passed to visit may have only ID and LackedBy set.
 func (r *Roster) ScanParts(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
 	if f.State.stored() == Dead || f.State == Retrying {
 		return r.scanPageWith(ctx, r.Sources, r.matchingFailures, f, p, scanLimit, visit)

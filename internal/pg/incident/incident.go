@@ -13,7 +13,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/schema"
 )
 
-// Kind classifies an incident. Its values match those of admin.ProblemKind.
+// Kind classifies an incident. Its values match those of status.ProblemKind.
 type Kind string
 
 // The kinds of incidents.

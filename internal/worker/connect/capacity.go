@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -46,8 +46,8 @@ func (db *Database) CheckCapacity(ctx context.Context, group string) error {
 // sessions. In that case a new replica needs no additional one.
 func (db *Database) hasPooledOwner(ctx context.Context, group string) bool {
 	// If the role cannot see the workers, the result is false and the caller checks the pooler.
-	workers, _ := admin.FindWorkers(ctx, db.Pool)
-	return slices.ContainsFunc(workers.Owners, func(o admin.Owner) bool {
+	workers, _ := status.FindWorkers(ctx, db.Pool)
+	return slices.ContainsFunc(workers.Owners, func(o status.Owner) bool {
 		return pgnames.Pooled(o.Application) && o.Group == group
 	})
 }

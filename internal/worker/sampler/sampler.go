@@ -45,7 +45,7 @@ func counter(pool pgsession.Pool, group string) func(context.Context) (admin.Bac
 	return func(ctx context.Context) (b admin.Backlog, err error) {
 		err = rows.Read(ctx, func(ctx context.Context) error {
 			return pgsession.Within(ctx, pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
-				b, err = admin.CountGroupBacklog(ctx, tx, group)
+				b, err = Count(ctx, tx, group)
 				return err
 			})
 		})

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/poller/internal/session"
 )
@@ -277,7 +277,7 @@ func TestDifferentSetupsTryAtOnce(t *testing.T) {
 
 func expectOneOwnerAndOneStandby(t *testing.T, db *pgtest.DB, when string) {
 	t.Helper()
-	workers, err := admin.FindWorkers(t.Context(), db.Pool)
+	workers, err := status.FindWorkers(t.Context(), db.Pool)
 	expect.NoError(t, err)
 	expect.MustEqual(t, "owners "+when, len(workers.Owners), 1)
 	expect.MustEqual(t, "standbys "+when, workers.Standbys, 1)

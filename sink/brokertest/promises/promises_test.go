@@ -16,10 +16,10 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/metrics"
 	"github.com/outbox/outbox/tracing"
 )
@@ -278,13 +278,13 @@ var promises = map[string]func(sc *scenario){
 	"a pause keeps the events": func(sc *scenario) {
 		sc.stopWhileBlocked(func(*subscriber) int { return 1 }) // registers the subscribers
 		for _, s := range sc.subscribers {
-			_, err := admin.Pause(sc.t.Context(), sc.pool, s.fullName(), admin.Order{})
+			_, err := actions.Pause(sc.t.Context(), sc.pool, s.fullName(), actions.Order{})
 			expect.NoError(sc.t, err)
 		}
 		sc.drain(sc.t.Context())
 		sc.holds(func(t *testing.T, s *subscriber) {
 			s.wantArrived(t, nil)
-			expect.NoError(t, admin.Resume(t.Context(), sc.pool, s.fullName(), admin.Order{}))
+			expect.NoError(t, actions.Resume(t.Context(), sc.pool, s.fullName(), actions.Order{}))
 		})
 		sc.drain(sc.t.Context())
 		sc.holds(allArrive)

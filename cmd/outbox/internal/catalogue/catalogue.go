@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/catalogue"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
@@ -19,6 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // NewCommand returns `outbox catalogue`.
@@ -132,7 +132,7 @@ func quoteFile(name string) string {
 // addSeen adds the publishers and subscribers that the database has recorded to the document.
 func addSeen(ctx context.Context, app *cli.App, target *database.Target, to *catalogue.Document) error {
 	return target.WithOutbox(ctx, database.QueryTimeout, func(ctx context.Context, conn *pgx.Conn) error {
-		types, _, err := admin.Catalogue(ctx, conn)
+		types, _, err := status.Catalogue(ctx, conn)
 		if err != nil {
 			return err
 		}
@@ -140,7 +140,7 @@ func addSeen(ctx context.Context, app *cli.App, target *database.Target, to *cat
 			app.Warn("no worker of database "+target.Database()+" has seen an event in the last 30 days", nil)
 		}
 		to.AddSeen(types)
-		unseen, err := admin.UnseenTypes(ctx, conn)
+		unseen, err := status.UnseenTypes(ctx, conn)
 		to.AddUnseen(unseen)
 		return err
 	})

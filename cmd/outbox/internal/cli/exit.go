@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -68,7 +68,7 @@ func (a *App) exit(ctx context.Context, cmd *cobra.Command, err error) int {
 // ErrorLine returns the text of err as one line, without control codes and without the prefix
 // "outbox: ". A cancellation of ctx becomes "interrupted", unless a commit's outcome is unknown.
 func ErrorLine(ctx context.Context, err error) string {
-	if ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, admin.ErrCommitUnknown) {
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, transaction.ErrCommitUnknown) {
 		return "interrupted"
 	}
 	return strings.TrimPrefix(words.Clean(errtext.OneLine(err.Error())), "outbox: ")

@@ -11,7 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/transaction"
 )
 
 // AddYesFlag adds -y and --yes, with which a command skips [App.Confirm].
@@ -53,10 +54,10 @@ func Operator() string {
 // NothingChanged appends "nothing was changed" to err, unless err is nil or that statement could be
 // false.
 func NothingChanged(ctx context.Context, err error) error {
-	if err == nil || IsBrokenPipe(err) || ctx.Err() != nil || errors.Is(err, admin.ErrCommitUnknown) {
+	if err == nil || IsBrokenPipe(err) || ctx.Err() != nil || errors.Is(err, transaction.ErrCommitUnknown) {
 		return err
 	}
-	if stateErr, ok := errors.AsType[*admin.StateError](err); ok {
+	if stateErr, ok := errors.AsType[*inspect.StateError](err); ok {
 		err = stateErr // Its text needs no further context.
 	}
 	return fmt.Errorf("%w: nothing was changed", err)

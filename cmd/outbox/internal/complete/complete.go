@@ -10,11 +10,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -89,8 +89,8 @@ func EventIDs(wanted ...states.State) Lookup {
 			if err != nil {
 				return nil, err
 			}
-			var list admin.Listing
-			list, err = admin.List(ctx, tx, admin.Filter{State: state}, states.Page{Limit: maxIDs, Newest: true})
+			var list inspect.Listing
+			list, err = inspect.List(ctx, tx, inspect.Filter{State: state}, states.Page{Limit: maxIDs, Newest: true})
 			for _, e := range list.Events {
 				description := fmt.Sprintf("%s, %s, %s",
 					words.Clean(e.EventType), e.State, screen.Ago(now.Time, &e.OccurredAt))

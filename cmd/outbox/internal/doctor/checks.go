@@ -23,6 +23,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -94,7 +95,7 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	if version, err := e.q.SchemaVersion(ctx); err != nil || version < migrations.Latest {
 		return "", err
 	}
-	o, err := admin.Look(ctx, e.Conn)
+	o, err := status.Look(ctx, e.Conn)
 	if errors.As(err, &e.lock) { // The table was locked after Run checked it.
 		return "", nil
 	}
@@ -109,8 +110,8 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	}
 
 	for _, p := range view.FoldProblems(o.Problems) {
-		harmless := []admin.ProblemKind{
-			admin.ProblemStarting, admin.ProblemAwaited, admin.ProblemDegraded, admin.ProblemReplaying, admin.ProblemAway,
+		harmless := []status.ProblemKind{
+			status.ProblemStarting, status.ProblemAwaited, status.ProblemDegraded, status.ProblemReplaying, status.ProblemAway,
 		}
 		if len(p.Remedies) == 0 || slices.Contains(harmless, p.Kind) {
 			e.statusProblems = append(e.statusProblems, p)
@@ -124,7 +125,7 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	}
 
 	stopped := slices.ContainsFunc(e.obstacles, func(o preflight.Obstacle) bool { return o.Stops })
-	if stopped || o.Verdict == admin.Bad { // The cause gets a finding of its own.
+	if stopped || o.Verdict == status.Bad { // The cause gets a finding of its own.
 		return "", nil
 	}
 	if len(o.Groups) == 1 && o.Groups[0].OwnPoller {
@@ -140,7 +141,7 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 }
 
 // noWorkerRemedy returns what to do if nobody delivers.
-func noWorkerRemedy(o *admin.Overview) string {
+func noWorkerRemedy(o *status.Overview) string {
 	switch {
 	case o.Workers.BlockedBy != nil:
 		return terminateSQL(o.Workers.BlockedBy.PID)
@@ -173,7 +174,7 @@ func (e *Examination) checkSubscriptions(ctx context.Context) (string, error) {
 	if !e.canReadStatus { // Another check reports the reason.
 		return "", nil
 	}
-	unseen, err := admin.UnseenTypes(ctx, e.Conn)
+	unseen, err := status.UnseenTypes(ctx, e.Conn)
 	e.addUnseen(unseen)
 	return "no subscription looks misspelt", err
 }
@@ -200,8 +201,8 @@ const echoTimeout = 5 * time.Second
 var errNoEcho = fmt.Errorf("no notification came within %s", echoTimeout)
 
 func (e *Examination) checkNotifications(ctx context.Context) (string, error) {
-	w, _ := admin.FindWorkers(ctx, e.Conn) // checkWorkers reports the error.
-	listens := slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return !pgnames.Pooled(o.Application) })
+	w, _ := status.FindWorkers(ctx, e.Conn) // checkWorkers reports the error.
+	listens := slices.ContainsFunc(w.Owners, func(o status.Owner) bool { return !pgnames.Pooled(o.Application) })
 	if (e.pooled || len(w.Owners) > 0 && !listens) && e.direct == e.main {
 		return "the workers have --pooled: they poll, and need no notifications", nil
 	}
@@ -321,8 +322,8 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 	}
 
 	// Ignore the error: the role may also lack the privileges to list the workers.
-	w, _ := admin.FindWorkers(ctx, e.Conn)
-	if slices.ContainsFunc(w.Owners, func(o admin.Owner) bool { return o.User != e.server.Role }) {
+	w, _ := status.FindWorkers(ctx, e.Conn)
+	if slices.ContainsFunc(w.Owners, func(o status.Owner) bool { return o.User != e.server.Role }) {
 		return fmt.Sprintf("role %s is not the workers' role; they checked their privileges at startup",
 			e.server.Role), nil
 	}

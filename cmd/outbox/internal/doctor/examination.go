@@ -10,11 +10,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -224,7 +224,7 @@ func (e *Examination) hasFinding(check string) bool {
 }
 
 func (e *Examination) addIncident(found *incident.Incident) {
-	p, _ := admin.ProblemOf(found) // The conversion succeeds for every incident.
+	p, _ := status.ProblemOf(found) // The conversion succeeds for every incident.
 	e.addProblem(view.Problem{Problem: p})
 }
 
@@ -232,14 +232,14 @@ func (e *Examination) addIncident(found *incident.Incident) {
 func (e *Examination) addProblem(p view.Problem) {
 	check := "workers"
 	switch p.Kind {
-	case admin.ProblemLocked, admin.ProblemConnections:
+	case status.ProblemLocked, status.ProblemConnections:
 		check = "server"
-	case admin.ProblemReadOnly:
+	case status.ProblemReadOnly:
 		check = "privileges"
 		e.obstacles = slices.DeleteFunc(e.obstacles, func(o preflight.Obstacle) bool {
 			return o.Name == "read_only"
 		})
-	case admin.ProblemInvalidIndex:
+	case status.ProblemInvalidIndex:
 		check = "indexes"
 	}
 	e.add(check, ResultProblem, p.Remedies[0].Command, "%s. %s %s:", p.Title, p.Text, p.Remedies[0].When)

@@ -8,15 +8,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // checkLogins reports the replicas that could not take over from a frozen one. It also says if the
 // current role cannot see whether a worker is frozen.
-func (e *Examination) checkLogins(ctx context.Context, o *admin.Overview) error {
+func (e *Examination) checkLogins(ctx context.Context, o *status.Overview) error {
 	for i := range o.Groups {
 		if err := e.checkTakeover(ctx, &o.Groups[i].GroupWorkers); err != nil {
 			return err
@@ -36,7 +36,7 @@ func (e *Examination) checkLogins(ctx context.Context, o *admin.Overview) error 
 }
 
 // checkTakeover checks that each worker of g may see and terminate the sessions of its owners.
-func (e *Examination) checkTakeover(ctx context.Context, g *admin.GroupWorkers) error {
+func (e *Examination) checkTakeover(ctx context.Context, g *status.GroupWorkers) error {
 	params := eventsdb.SessionAccessParams{Logins: directLogins(g.Owners)}
 	params.Roles = slices.Clone(params.Logins)
 	for _, s := range g.StandingBy {
@@ -62,7 +62,7 @@ func (e *Examination) checkTakeover(ctx context.Context, g *admin.GroupWorkers) 
 
 // directLogins returns the login roles of the owners that are not pooled. The server itself ends
 // the session of a frozen pooled worker.
-func directLogins(owners []admin.Owner) (logins []string) {
+func directLogins(owners []status.Owner) (logins []string) {
 	for _, o := range owners {
 		if !pgnames.Pooled(o.Application) {
 			logins = append(logins, o.User)

@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // addUnseen adds a note for each subscription to an unseen type. The text output folds those that
 // have the same likely misspelling, and those that have none.
-func (e *Examination) addUnseen(unseen []admin.UnseenType) {
-	sets := make(map[misspelling][]admin.UnseenType)
+func (e *Examination) addUnseen(unseen []status.UnseenType) {
+	sets := make(map[misspelling][]status.UnseenType)
 	for _, u := range unseen {
 		sets[misspellingOf(u)] = append(sets[misspellingOf(u)], u)
 	}
@@ -31,14 +31,14 @@ func (e *Examination) addUnseen(unseen []admin.UnseenType) {
 // misspelling is the zero value for a type that resembles no other.
 type misspelling struct{ written, meant string }
 
-func misspellingOf(u admin.UnseenType) misspelling {
+func misspellingOf(u status.UnseenType) misspelling {
 	if u.Similar == "" {
 		return misspelling{}
 	}
 	return misspelling{u.Type, u.Similar}
 }
 
-func summariseUnseen(set []admin.UnseenType) string {
+func summariseUnseen(set []status.UnseenType) string {
 	const details = " `outbox catalogue` lists the subscriptions."
 	first := set[0]
 	if first.Similar != "" {

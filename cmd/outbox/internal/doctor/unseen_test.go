@@ -4,17 +4,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 func TestEachMisspellingHasOneLine(t *testing.T) {
 	t.Parallel()
-	unseen := []admin.UnseenType{{Subscriber: "a", Type: "Send", Similar: "Sent"}}
+	unseen := []status.UnseenType{{Subscriber: "a", Type: "Send", Similar: "Sent"}}
 	for _, name := range []string{"a", "b", "c"} {
 		unseen = append(unseen,
-			admin.UnseenType{Subscriber: name, Type: "Payed", Similar: "Paid"},
-			admin.UnseenType{Subscriber: name, Type: "Rare"})
+			status.UnseenType{Subscriber: name, Type: "Payed", Similar: "Paid"},
+			status.UnseenType{Subscriber: name, Type: "Rare"})
 	}
 	var e Examination
 	e.addUnseen(unseen)

@@ -14,12 +14,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -199,7 +199,7 @@ func countBySubscriber(parts []states.Part, unnamed string) (lines string) {
 
 // unknownSubscriber looks up the filter's subscriber, and returns an UnknownSubscriberError if
 // there is no such subscriber. The second result is non-nil only if the lookup itself fails.
-func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f admin.Filter) (*admin.UnknownSubscriberError, error) {
+func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f inspect.Filter) (*inspect.UnknownSubscriberError, error) {
 	if f.Subscriber == "" {
 		return nil, nil
 	}
@@ -207,7 +207,7 @@ func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f admin.Filter) (*ad
 	if err != nil {
 		return nil, err
 	}
-	unknown := &admin.UnknownSubscriberError{Name: f.Subscriber}
+	unknown := &inspect.UnknownSubscriberError{Name: f.Subscriber}
 	for _, s := range all {
 		if s.Name == f.Subscriber {
 			return nil, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/retention"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -45,7 +46,7 @@ contain events that were not deleted.`,
 		dryRun: to.Check,
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changeResult, err error) {
 			defer func() { err = errors.Join(err, to.Close()) }()
-			n, err := admin.Discard(ctx, conn, s.parts, to.Copy, s.auditRecord())
+			n, err := actions.Discard(ctx, conn, s.parts, to.Copy, s.auditRecord())
 			if to.Destination != "-" && (n > 0 || err == nil) {
 				copied := ""
 				if n > 0 {

@@ -7,15 +7,15 @@ import (
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // AddTypeAndAggregateFlags adds the filters --type and --aggregate.
-func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter) {
+func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *inspect.Filter) {
 	flags := cmd.Flags()
 	AddTextFlag(cmd, &f.EventType, "type", "only events of this `TYPE`")
 	flags.Func("aggregate", "only this aggregate: `TYPE/ID`, UUID or a whole TYPE", func(s string) error {
@@ -31,7 +31,7 @@ func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter)
 }
 
 // addFilterFlags adds all filters.
-func addFilterFlags(app *cli.App, cmd *cobra.Command, f *admin.Filter) {
+func addFilterFlags(app *cli.App, cmd *cobra.Command, f *inspect.Filter) {
 	AddTypeAndAggregateFlags(app, cmd, f)
 	flags := cmd.Flags()
 	AddTextFlag(cmd, &f.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, ignoring case")
@@ -59,7 +59,7 @@ func notEmpty(s string) error {
 }
 
 // CheckFilter returns a usage error if the filter is invalid or contradicts itself.
-func CheckFilter(f admin.Filter) error {
+func CheckFilter(f inspect.Filter) error {
 	if f.NewerThan > 0 && f.OlderThan >= f.NewerThan {
 		return cli.UsageErrorf("nothing is both older than %s and newer than %s",
 			(*flagtype.Duration)(&f.OlderThan), (*flagtype.Duration)(&f.NewerThan))

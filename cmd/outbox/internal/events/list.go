@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
@@ -19,6 +18,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/search"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -57,7 +57,7 @@ are shortened, or move below their line. In a pipe, and with -o wide, each line 
 100,000 events at most, says how far it went, and prints the command that continues. For the syntax
 of --data, see ` + manual.URL + "console.md#find-the-event"
 
-	var filter admin.Filter
+	var filter inspect.Filter
 	page := states.Page{Limit: 50}
 	addFilterFlags(app, cmd, &filter)
 	var search search.Query
@@ -115,21 +115,21 @@ type Page struct {
 }
 
 // readPage reads one page of a list, or one step of a search if q is not zero.
-func readPage(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f admin.Filter, q search.Query, page states.Page) (*Page, error) {
+func readPage(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f inspect.Filter, q search.Query, page states.Page) (*Page, error) {
 	now, err := database.Queries(conn).ServerTime(ctx)
 	if err != nil {
 		return nil, err
 	}
-	p := &Page{state: f.State, filtered: f != admin.Filter{State: f.State} || !q.IsZero(), now: now.Time}
+	p := &Page{state: f.State, filtered: f != inspect.Filter{State: f.State} || !q.IsZero(), now: now.Time}
 	if q.IsZero() {
-		list, err := admin.List(ctx, conn, f, page)
+		list, err := inspect.List(ctx, conn, f, page)
 		p.Events = list.Events
 		p.Next = list.Next
 		return p, err
 	}
 
 	page.Newest = true
-	found, err := admin.Search(ctx, conn, f, q, page)
+	found, err := inspect.Search(ctx, conn, f, q, page)
 	p.Events = found.Events
 	p.Next = found.Next
 	p.Search = &searchProgress{Searched: found.Searched, BackTo: found.Reached}
@@ -149,7 +149,7 @@ func (p *Page) continuation() string {
 	case p.Next == nil:
 		return ""
 	case len(p.Events) == 0:
-		return fmt.Sprintf("none of %d events match; to look at the next ones: --after %d", admin.LookAtMost, *p.Next)
+		return fmt.Sprintf("none of %d events match; to look at the next ones: --after %d", inspect.LookAtMost, *p.Next)
 	}
 	return fmt.Sprintf("there are more: --after %d", *p.Next)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/manual"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -26,7 +26,7 @@ func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool
 	if hint == "" {
 		return ""
 	}
-	undelivered := slices.ContainsFunc(others, func(state states.State) bool { return slices.Contains(admin.UndeliveredStates, state) })
+	undelivered := slices.ContainsFunc(others, func(state states.State) bool { return slices.Contains(inspect.UndeliveredStates, state) })
 	if stops && undelivered && !s.withdraws {
 		hint += "\nto withdraw undelivered events, see `outbox events pass --help`, and its --state"
 	}
@@ -36,11 +36,11 @@ func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool
 // deletedHint says how to restore an action's events, if the first of them no longer exists. The
 // result only serves a hint, so a failed search gives none.
 func deletedHint(ctx context.Context, conn *pgx.Conn, action uuid.UUID) string {
-	parts, err := admin.PartsOfAction(ctx, conn, action)
+	parts, err := inspect.PartsOfAction(ctx, conn, action)
 	if err != nil || len(parts) == 0 {
 		return ""
 	}
-	found, err := admin.Read(ctx, conn, []int64{parts[0].Event})
+	found, err := inspect.Read(ctx, conn, []int64{parts[0].Event})
 	if err != nil || len(found) > 0 {
 		return ""
 	}
@@ -49,9 +49,9 @@ func deletedHint(ctx context.Context, conn *pgx.Conn, action uuid.UUID) string {
 
 // noMatchHint explains why f has matched no event in the searched states. It also returns the
 // other states in which f matches.
-func noMatchHint(ctx context.Context, conn *pgx.Conn, f admin.Filter, searched ...states.State) (hint string, others []states.State) {
+func noMatchHint(ctx context.Context, conn *pgx.Conn, f inspect.Filter, searched ...states.State) (hint string, others []states.State) {
 	f.State = ""
-	if f == (admin.Filter{}) {
+	if f == (inspect.Filter{}) {
 		return "", nil
 	}
 	others = slices.DeleteFunc(slices.Clone(distinctStates), func(s states.State) bool { return slices.Contains(searched, s) })
@@ -64,13 +64,13 @@ func noMatchHint(ctx context.Context, conn *pgx.Conn, f admin.Filter, searched .
 
 // statesWithMatches returns those of the given states in which f matches one of the newest events.
 // The result only serves a hint, so a failed search counts as no match.
-func statesWithMatches(ctx context.Context, conn *pgx.Conn, f admin.Filter, wanted ...states.State) (matching []states.State) {
+func statesWithMatches(ctx context.Context, conn *pgx.Conn, f inspect.Filter, wanted ...states.State) (matching []states.State) {
 	for _, state := range wanted {
 		if f.ErrorContains != "" && (state == states.Pending || state == states.Held) {
 			continue // These have no error, and the search would read the whole backlog.
 		}
 		f.State = state
-		found, err := admin.List(ctx, conn, f, states.Page{Limit: 1, Newest: true})
+		found, err := inspect.List(ctx, conn, f, states.Page{Limit: 1, Newest: true})
 		if err == nil && len(found.Events) > 0 {
 			matching = append(matching, state)
 		}

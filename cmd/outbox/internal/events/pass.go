@@ -10,11 +10,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -46,7 +47,7 @@ that has begun can still succeed, and blocks its aggregate: restart the worker i
 	}
 
 	s := &selection{states: []states.State{states.Retrying}, undelivered: true}
-	state := AddStateFlag(cmd, "", "`STATE` is retrying, or one of those above", slices.Concat(admin.UndeliveredStates, []states.State{states.Dead})...)
+	state := AddStateFlag(cmd, "", "`STATE` is retrying, or one of those above", slices.Concat(inspect.UndeliveredStates, []states.State{states.Dead})...)
 	cmd.PreRun = func(*cobra.Command, []string) {
 		s.withdraws = state.Value != "" && state.Value != string(states.Retrying)
 		if s.withdraws {
@@ -116,9 +117,9 @@ func namesOf(subscribers []eventsdb.KnownSubscribersRow) string {
 
 // pass gives up retrying events, or events that were chosen by id, and prints the result.
 func pass(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (changeResult, error) {
-	giveUp := admin.Pass
+	giveUp := actions.Pass
 	if s.undelivered {
-		giveUp = admin.PassUndelivered
+		giveUp = actions.PassUndelivered
 	}
 	n, err := giveUp(ctx, conn, s.parts, s.auditRecord())
 	if n == 0 && err != nil {
@@ -160,13 +161,13 @@ func withdraw(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (
 }
 
 // withdrawWithProgress runs the withdrawal, with a progress line if standard error is a terminal.
-func withdrawWithProgress(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (admin.Withdrawn, error) {
-	options := admin.WithdrawOptions{Order: s.auditRecord(), Everyone: s.filter.Subscriber == ""}
+func withdrawWithProgress(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (actions.Withdrawn, error) {
+	options := actions.WithdrawOptions{Order: s.auditRecord(), Everyone: s.filter.Subscriber == ""}
 	if screen.IsTerminal(app.Stderr) {
 		defer fmt.Fprint(app.Stderr, screen.ClearLine)
 		options.Progress = func(examined, all int) {
 			fmt.Fprintf(app.Stderr, "%sstopped %d %% of %s", screen.ClearLine, 100*examined/all, screen.Count(all, "event"))
 		}
 	}
-	return admin.Withdraw(ctx, conn, s.parts, options)
+	return actions.Withdraw(ctx, conn, s.parts, options)
 }

@@ -9,11 +9,13 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -44,7 +46,7 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 			return explainResend(s.receivers, s.filter.Subscriber), nil
 		},
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
-			done, err := admin.ResendParts(ctx, conn, s.receivers, s.auditRecord())
+			done, err := actions.ResendParts(ctx, conn, s.receivers, s.auditRecord())
 			switch {
 			case done.Parts > 0:
 			case err != nil:
@@ -54,7 +56,7 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 			}
 			var notes string
 			if err == nil {
-				pauses, lookupErr := admin.ReceiverPausesOfAction(ctx, conn, done.Action)
+				pauses, lookupErr := status.ReceiverPausesOfAction(ctx, conn, done.Action)
 				notes = PauseNotes(app, pauses, lookupErr)
 			}
 			if err == nil && s.filter.Subscriber != "" { // Otherwise no receiver is missing.
@@ -84,18 +86,18 @@ func explainResend(receivers []states.Part, subscriber string) string {
 // findHandled returns the events to resend, and sets s.receivers. They are those with the given
 // ids, or else those that match filter. It includes events that are unpublished only because
 // another subscriber has not received them.
-func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) (parts []states.Part, err error) {
+func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter inspect.Filter, ids []int64) (parts []states.Part, err error) {
 	byFilter := len(ids) == 0
 	if byFilter {
-		ids, err = admin.FindHandled(ctx, conn, filter)
+		ids, err = actions.FindHandled(ctx, conn, filter)
 	} else {
 		err = checkHandled(ctx, conn, filter.Subscriber, ids)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.receivers, err = admin.FindReceivers(ctx, conn, ids, filter.Subscriber)
-	if _, unknown := errors.AsType[*admin.UnknownSubscriberError](err); unknown && (s.dryRun || len(ids) == 0) {
+	s.receivers, err = actions.FindReceivers(ctx, conn, ids, filter.Subscriber)
+	if _, unknown := errors.AsType[*inspect.UnknownSubscriberError](err); unknown && (s.dryRun || len(ids) == 0) {
 		err = nil // The caller warns of that.
 	}
 	if err == nil && byFilter {
@@ -108,14 +110,14 @@ func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter admi
 }
 
 // narrowResend applies [selection.narrow] to s.receivers, and returns the events that remain.
-func (s *selection) narrowResend(ctx context.Context, conn *pgx.Conn, filter admin.Filter, ids []int64) (left []int64, err error) {
+func (s *selection) narrowResend(ctx context.Context, conn *pgx.Conn, filter inspect.Filter, ids []int64) (left []int64, err error) {
 	s.receivers, err = s.narrow(ctx, conn, s.receivers)
 	if err != nil {
 		return nil, err
 	}
 	if !s.action.Valid { // Count those that are still dead letters too.
 		filter.State = states.InWithdrawal
-		dead, err := admin.Find(ctx, conn, filter)
+		dead, err := inspect.Find(ctx, conn, filter)
 		if err != nil {
 			return nil, err
 		}
@@ -137,11 +139,11 @@ func (s *selection) narrowResend(ctx context.Context, conn *pgx.Conn, filter adm
 	return slices.DeleteFunc(ids, func(id int64) bool { return drops[id] }), nil
 }
 
-// checkHandled returns an [*admin.StateError] for the events that are neither published nor handled
-// by the subscriber. If subscriber is empty, any subscriber counts.
+// checkHandled returns an [*inspect.StateError] for the events that are neither published nor
+// handled by the subscriber. If subscriber is empty, any subscriber counts.
 func checkHandled(ctx context.Context, conn *pgx.Conn, subscriber string, ids []int64) error {
-	_, err := admin.Choose(ctx, conn, ids, states.Published, "")
-	stateErr, ok := errors.AsType[*admin.StateError](err)
+	_, err := inspect.Choose(ctx, conn, ids, states.Published, "")
+	stateErr, ok := errors.AsType[*inspect.StateError](err)
 	if !ok {
 		return err
 	}

@@ -11,11 +11,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // newRetryCommand returns a command that retries the events in state. If state is empty, it covers
@@ -73,19 +74,19 @@ waiting after --timeout.`
 
 // retry makes the selected events due now, and prints the result.
 func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (changeResult, error) {
-	done, err := admin.Retry(ctx, conn, s.parts, s.auditRecord())
+	done, err := actions.Retry(ctx, conn, s.parts, s.auditRecord())
 	if done.Parts == 0 && err != nil {
 		return changeResult{}, err
 	}
 	text := fmt.Sprintf("retrying %s%s\n",
 		screen.Count(done.Parts, "event"), s.skippedNote(done.Parts+done.Unclaimed, err))
 	text += retryNotes(done, s.filter.Subscriber)
-	workers, workersErr := admin.FindWorkers(ctx, conn)
+	workers, workersErr := status.FindWorkers(ctx, conn)
 	if workersErr == nil && len(workers.Owners) == 0 && done.Parts > 0 {
 		text += "no worker is connected: they wait for one\n"
 	}
 	if done.Parts > 0 && err == nil {
-		pauses, lookupErr := admin.ReceiverPausesOfAction(ctx, conn, done.Action)
+		pauses, lookupErr := status.ReceiverPausesOfAction(ctx, conn, done.Action)
 		text += PauseNotes(app, pauses, lookupErr)
 	}
 	printErr := app.Printf("%s", text)
@@ -94,7 +95,7 @@ func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (cha
 
 // retryNotes lists the retried events that will arrive out of order, are blocked, or have no
 // subscriber. The parameter subscriber is the value of --subscriber.
-func retryNotes(done admin.Retried, subscriber string) string {
+func retryNotes(done actions.Retried, subscriber string) string {
 	var b strings.Builder
 	listFirst := func(events map[int64]int64, line func(id, n int64)) {
 		const limit = 10
@@ -109,7 +110,7 @@ func retryNotes(done admin.Retried, subscriber string) string {
 
 	listFirst(done.Overtaken, func(id, n int64) {
 		more := ""
-		if n == admin.LookAhead {
+		if n == actions.LookAhead {
 			more = " or more"
 		}
 		fmt.Fprintf(&b, "event %d comes after %s%s of its aggregate\n", id, screen.Count(n, "later event"), more)

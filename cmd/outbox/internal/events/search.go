@@ -6,10 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/search"
 	"github.com/outbox/outbox/internal/operate/states"
 )
@@ -45,7 +45,7 @@ type searchProgress struct {
 
 // nextSearchCommand returns the command line that continues the search. It omits the connection
 // URL, which may contain a password.
-func nextSearchCommand(cmd *cobra.Command, f admin.Filter, q search.Query, after int64) string {
+func nextSearchCommand(cmd *cobra.Command, f inspect.Filter, q search.Query, after int64) string {
 	line := cmd.CommandPath()
 	for _, condition := range q.Data {
 		line += words.Flag("data", condition)

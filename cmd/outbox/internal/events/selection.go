@@ -12,17 +12,18 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // selection is the set of events that a command changes, chosen by id or by filter.
 type selection struct {
 	states []states.State // the states that the command applies to
-	filter admin.Filter
+	filter inspect.Filter
 	all    bool
 	ids    []int64
 	action uuid.NullUUID // limits the selection to the deliveries that this action has changed
@@ -65,9 +66,9 @@ func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 	filters.Subscriber = "" // --subscriber may be combined with ids.
 	err = errors.Join(err, CheckFilter(s.filter))
 	switch {
-	case len(args) > 0 && (s.all || s.action.Valid || filters != admin.Filter{}):
+	case len(args) > 0 && (s.all || s.action.Valid || filters != inspect.Filter{}):
 		return errors.Join(err, cli.UsageErrorf("give either ids or filters, not both"))
-	case len(args) == 0 && !s.all && !s.action.Valid && s.filter == admin.Filter{} && !cmd.Flags().Changed("state"):
+	case len(args) == 0 && !s.all && !s.action.Valid && s.filter == inspect.Filter{} && !cmd.Flags().Changed("state"):
 		return errors.Join(err, cli.UsageErrorf("no events selected: give ids, filters such as --type, or --all: see `%s --help`",
 			cmd.CommandPath()))
 	}
@@ -80,7 +81,7 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 	s.countByState = make(map[states.State]int)
 	s.skipped = make(map[states.Part]reasons.Withdrawal)
 	matched := make(map[int64]bool)
-	var stateErr *admin.StateError
+	var stateErr *inspect.StateError
 	for _, state := range s.states {
 		parts, err := s.findIn(ctx, conn, state, s.ids)
 		if errors.As(err, &stateErr) {
@@ -121,9 +122,9 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 
 // findUndelivered replaces the result of find with the undelivered parts of s.ids.
 func (s *selection) findUndelivered(ctx context.Context, conn *pgx.Conn) (err error) {
-	s.parts, err = admin.ChooseUndelivered(ctx, conn, s.ids, s.filter.Subscriber)
+	s.parts, err = inspect.ChooseUndelivered(ctx, conn, s.ids, s.filter.Subscriber)
 	s.countByState = map[states.State]int{"undelivered": len(s.parts)}
-	if errors.Is(err, admin.ErrSeveralSubscribers) {
+	if errors.Is(err, inspect.ErrSeveralSubscribers) {
 		return fmt.Errorf("%w with --subscriber", err)
 	}
 	return err
@@ -135,13 +136,13 @@ func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state states.Sta
 	filter.IncludeWithdrawn = !s.withdraws
 	switch {
 	case s.withdraws && state != states.Dead:
-		return admin.FindUndelivered(ctx, conn, filter, ids...)
+		return inspect.FindUndelivered(ctx, conn, filter, ids...)
 	case state == states.Published:
 		return s.findHandled(ctx, conn, filter, ids)
 	case len(ids) > 0:
-		return admin.Choose(ctx, conn, ids, state, filter.Subscriber)
+		return inspect.Choose(ctx, conn, ids, state, filter.Subscriber)
 	}
-	parts, err := admin.Find(ctx, conn, filter)
+	parts, err := inspect.Find(ctx, conn, filter)
 	if err != nil || s.withdraws {
 		return parts, err
 	}
@@ -180,12 +181,12 @@ func (s *selection) String() string {
 
 // auditRecord returns the audit record of the change: the operator, and how the events were
 // selected.
-func (s *selection) auditRecord() admin.Order {
+func (s *selection) auditRecord() actions.Order {
 	about := s.criteria()
 	if s.action.Valid {
 		about += ", of action " + s.action.UUID.String()
 	}
-	return admin.Order{By: cli.Operator(), About: about}
+	return actions.Order{By: cli.Operator(), About: about}
 }
 
 func (s *selection) criteria() string {
@@ -211,7 +212,7 @@ func (s *selection) skippedNote(changed int, err error) string {
 }
 
 // validIDs returns the ids that stateErr does not mention.
-func validIDs(ids []int64, stateErr *admin.StateError) []int64 {
+func validIDs(ids []int64, stateErr *inspect.StateError) []int64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id int64) bool {
 		_, other := stateErr.Other[id]
 		return other || slices.Contains(stateErr.Missing, id)

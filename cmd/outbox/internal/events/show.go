@@ -12,14 +12,15 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -63,9 +64,9 @@ withdrawal.`,
 				return nil, err
 			}
 			if publicID != "" {
-				location, err := admin.Locate(ctx, conn, publicID)
+				location, err := inspect.Locate(ctx, conn, publicID)
 				switch {
-				case errors.Is(err, admin.ErrNotFound):
+				case errors.Is(err, inspect.ErrNotFound):
 					return nil, database.Explainf(err,
 						"none of the newest 100,000 events has the public id %s", publicID)
 				case err != nil:
@@ -77,14 +78,14 @@ withdrawal.`,
 				id = location.Event
 			}
 
-			detail, err := admin.Show(ctx, conn, id)
-			if errors.Is(err, admin.ErrNotFound) {
+			detail, err := inspect.Show(ctx, conn, id)
+			if errors.Is(err, inspect.ErrNotFound) {
 				err = database.Explainf(err, "event %d does not exist", id)
 			}
 			if err != nil {
 				return nil, err
 			}
-			pauses, err := admin.ReceiverPausesOfEvent(ctx, conn, detail)
+			pauses, err := status.ReceiverPausesOfEvent(ctx, conn, detail)
 			return eventDetail{detail, now.Time, pauses}, err
 		},
 	})
@@ -92,9 +93,9 @@ withdrawal.`,
 
 // eventDetail is the report of `outbox events show`.
 type eventDetail struct {
-	*admin.Detail
-	now    time.Time             // the database's time
-	pauses []admin.ReceiverPause // those for which its deliveries wait
+	*inspect.Detail
+	now    time.Time              // the database's time
+	pauses []status.ReceiverPause // those for which its deliveries wait
 }
 
 func (d eventDetail) Text(display screen.Screen) string {
@@ -149,7 +150,7 @@ func (d eventDetail) history() (facts []screen.Fact) {
 
 	for _, a := range d.Actions {
 		what := string(a.Verb)
-		if a.Verb == admin.VerbEnd {
+		if a.Verb == inspect.VerbEnd {
 			what = "end of a replay or resend"
 		}
 		entries = append(entries, entry{a.At, what + " " + d.Describe(a), screen.Plain})
@@ -250,8 +251,8 @@ func (d eventDetail) blockedText(n int64) string {
 
 // cappedCount formats a count, with a "+" if it has reached the counting limit.
 func cappedCount(n int64, noun string) string {
-	if n >= admin.CountAtMost {
-		return fmt.Sprintf("%d+ %ss", admin.CountAtMost, noun)
+	if n >= inspect.CountAtMost {
+		return fmt.Sprintf("%d+ %ss", inspect.CountAtMost, noun)
 	}
 	return screen.Count(n, noun)
 }

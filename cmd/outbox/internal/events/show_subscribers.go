@@ -5,12 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -103,11 +104,11 @@ func (d eventDetail) failureFacts(l states.Delivery) (facts []screen.Fact) {
 
 // remedies returns the commands that resolve this failure without affecting other subscribers.
 func (d eventDetail) remedies(l states.Delivery) []screen.Fact {
-	command := func(name string, verb admin.Verb) screen.Fact {
+	command := func(name string, verb inspect.Verb) screen.Fact {
 		text := fmt.Sprintf("outbox events %s %d", verb, d.ID) + words.Flag("subscriber", l.Subscriber)
 		return screen.Fact{Name: name, Text: text, Tone: screen.Bold, Command: true}
 	}
-	isPaused := slices.ContainsFunc(d.pauses, func(p admin.ReceiverPause) bool {
+	isPaused := slices.ContainsFunc(d.pauses, func(p status.ReceiverPause) bool {
 		return l.Subscriber == "" || l.Subscriber == p.Subscriber
 	})
 
@@ -117,24 +118,24 @@ func (d eventDetail) remedies(l states.Delivery) []screen.Fact {
 		// command would also change the other subscribers' failures.
 		return nil
 	case l.Withdrawal != nil:
-		return []screen.Fact{command("get it back", admin.VerbRetry), command("or delete it", admin.VerbDiscard)}
+		return []screen.Fact{command("get it back", inspect.VerbRetry), command("or delete it", inspect.VerbDiscard)}
 	case l.Subscriber == "" && d.Unclaimed():
 		return []screen.Fact{
 			{Name: "to deliver it", Text: "start a worker that subscribes to its type, in any group"},
 			{Name: "ignore its type", Text: words.HowToIgnoreAType},
-			command("or delete it", admin.VerbDiscard),
+			command("or delete it", inspect.VerbDiscard),
 		}
 	case l.State == states.Dead:
 		return []screen.Fact{
-			command("try it again", admin.VerbRetry),
-			command("or delete it", admin.VerbDiscard),
+			command("try it again", inspect.VerbRetry),
+			command("or delete it", inspect.VerbDiscard),
 		}
 	case isPaused: // A retry would wait too, and so would the events behind this one.
 		return nil
 	case l.State == states.Retrying && l.LaterWaiting > 0:
-		return []screen.Fact{command("try it now", admin.VerbRetry), command("or give it up", admin.VerbPass)}
+		return []screen.Fact{command("try it now", inspect.VerbRetry), command("or give it up", inspect.VerbPass)}
 	case l.State == states.Retrying:
-		return []screen.Fact{command("try it now", admin.VerbRetry)}
+		return []screen.Fact{command("try it now", inspect.VerbRetry)}
 	}
 	return nil
 }

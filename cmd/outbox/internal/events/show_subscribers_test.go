@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -33,7 +33,7 @@ func TestOutcomesFoldByAnswerAndReason(t *testing.T) {
 		for i := range tt.outcomes {
 			tt.outcomes[i].Subscriber = strconv.Itoa(i)
 		}
-		listed, folded := eventDetail{Detail: &admin.Detail{Outcomes: tt.outcomes}}.foldOutcomes()
+		listed, folded := eventDetail{Detail: &inspect.Detail{Outcomes: tt.outcomes}}.foldOutcomes()
 		var got []string
 		for _, o := range listed {
 			got = append(got, o.Subscriber)

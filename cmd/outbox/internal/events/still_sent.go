@@ -7,9 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -43,10 +43,10 @@ func otherStatesNote(ctx context.Context, conn *pgx.Conn, s *selection) (string,
 		if state == chosen || f.ErrorContains != "" && state != states.Retrying {
 			continue
 		}
-		found, err := admin.HasUndelivered(ctx, conn, f)
+		found, err := inspect.HasUndelivered(ctx, conn, f)
 		if found && chosen == states.Waiting && state == states.Pending { // Pending includes Waiting.
 			var pending []states.Part
-			pending, err = admin.FindUndelivered(ctx, conn, f)
+			pending, err = inspect.FindUndelivered(ctx, conn, f)
 			found = len(pending) > len(s.parts)
 		}
 		if err != nil {
@@ -69,7 +69,7 @@ func deadLettersNote(ctx context.Context, conn *pgx.Conn, s *selection) (string,
 	}
 	f := s.filter
 	f.State = states.Dead
-	dead, err := admin.Find(ctx, conn, f)
+	dead, err := inspect.Find(ctx, conn, f)
 	selected := make(map[states.Part]bool, len(s.parts))
 	for _, part := range s.parts {
 		selected[part] = true
@@ -91,7 +91,7 @@ func scheduledNote(ctx context.Context, conn *pgx.Conn, s *selection) (string, e
 	if f.ErrorContains != "" || f.OlderThan > 0 || !isSpecific && !s.withdraws {
 		return "", nil
 	}
-	keys, err := admin.FindScheduled(ctx, conn, f)
+	keys, err := inspect.FindScheduled(ctx, conn, f)
 	if err != nil || len(keys) == 0 {
 		return "", err
 	}

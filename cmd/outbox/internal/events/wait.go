@@ -11,11 +11,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -41,7 +41,7 @@ func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uu
 	display := screen.Of(app.Stderr, app.Env)
 	deadline := time.After(timeout)
 	for {
-		p, err := admin.Follow(ctx, conn, action)
+		p, err := inspect.Follow(ctx, conn, action)
 		if err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func waitForOutcome(ctx context.Context, app *cli.App, conn *pgx.Conn, action uu
 }
 
 // outcomeSummary counts the events of an action by outcome.
-func outcomeSummary(p admin.Progress) string {
+func outcomeSummary(p inspect.Progress) string {
 	text := words.Count(p.Published) + " of " + words.Count(p.Events) + " delivered"
 	for _, part := range []struct {
 		n    int64
@@ -98,7 +98,7 @@ func outcomeSummary(p admin.Progress) string {
 }
 
 // failureLines names the first events that failed again, with a line for each subscriber's error.
-func failureLines(p admin.Progress) string {
+func failureLines(p inspect.Progress) string {
 	var b strings.Builder
 	for _, e := range p.FailedEvents {
 		var texts []string

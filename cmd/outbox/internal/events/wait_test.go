@@ -3,13 +3,13 @@ package events
 import (
 	"testing"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
 func TestEachRepeatedFailureHasALine(t *testing.T) {
 	t.Parallel()
-	got := failureLines(admin.Progress{FailedEvents: []states.Event{
+	got := failureLines(inspect.Progress{FailedEvents: []states.Event{
 		{ID: 1, EventType: "Placed", LastError: "timeout"},
 		{ID: 2, EventType: "Paid", LastError: "bounced", LackedBy: []states.Delivery{
 			{Subscriber: "mail", LastError: "bounced"},

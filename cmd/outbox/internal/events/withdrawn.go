@@ -10,10 +10,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -27,17 +27,17 @@ func (s *selection) narrow(ctx context.Context, conn *pgx.Conn, found []states.P
 	if !s.sends {
 		return found, nil
 	}
-	withdrawn, err := admin.FindWithdrawals(ctx, conn, found)
+	withdrawn, err := inspect.FindWithdrawals(ctx, conn, found)
 	maps.Copy(s.skipped, withdrawn)
 	return slices.DeleteFunc(found, func(part states.Part) bool { return hasKey(withdrawn, part) }), err
 }
 
 func (s *selection) narrowToAction(ctx context.Context, conn *pgx.Conn, found []states.Part) ([]states.Part, error) {
-	changed, err := admin.PartsOfAction(ctx, conn, s.action.UUID)
+	changed, err := inspect.PartsOfAction(ctx, conn, s.action.UUID)
 	if err != nil {
 		return nil, err
 	}
-	withdrawn, err := admin.FindWithdrawals(ctx, conn, changed)
+	withdrawn, err := inspect.FindWithdrawals(ctx, conn, changed)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func hasKey[K comparable, V any](m map[K]V, key K) bool {
 
 // SkippedNote returns the lines that count skipped deliveries, with the commands that send them. f
 // is the filter of the command that has skipped them.
-func SkippedNote(skipped map[states.Part]reasons.Withdrawal, f admin.Filter) string {
+func SkippedNote(skipped map[states.Part]reasons.Withdrawal, f inspect.Filter) string {
 	if len(skipped) == 0 {
 		return ""
 	}

@@ -57,8 +57,8 @@ func (c *CopyFlag) set(s string) error {
 	return nil
 }
 
-// Copy is an [admin.CopyFunc]. It keeps the transaction alive while a disk or pipe is slow. If the
-// process freezes, the server's idle timeout still ends the transaction.
+// Copy is an [admin.CopyFunc]. It keeps the transaction alive while a disk or pipe is slow. If
+// the process freezes, the server's idle timeout still ends the transaction.
 func (c *CopyFlag) Copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	if c.table != nil {
 		return admin.CopyTable(c.table)(ctx, tx, ids)

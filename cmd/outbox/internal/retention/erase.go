@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 const eraseLimitations = `Erase does not reach archive files, backups, logs, brokers, receivers,
@@ -81,7 +82,7 @@ func (e *eraser) setAggregate(name string) error {
 		return errors.New("it is given twice: erase one aggregate at a time")
 	}
 	e.aggregate = name
-	var f admin.Filter
+	var f inspect.Filter
 	if err := f.SetAggregate(name); err != nil || !f.AggregateID.Valid {
 		return fmt.Errorf("%s is not TYPE/ID, such as customer/42", cli.Quote(name))
 	}

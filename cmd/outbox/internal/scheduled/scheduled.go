@@ -9,13 +9,14 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/publish/validate"
 )
 
@@ -33,7 +34,7 @@ func NewCommand(app *cli.App) *cobra.Command {
 }
 
 func newListCommand(app *cli.App) *cobra.Command {
-	filter := admin.ScheduledFilter{Limit: 100}
+	filter := inspect.ScheduledFilter{Limit: 100}
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the scheduled events, the earliest first",
@@ -66,7 +67,7 @@ func newListCommand(app *cli.App) *cobra.Command {
 		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
 			oneMore := filter
 			oneMore.Limit++
-			events, err := admin.ListScheduled(ctx, conn, oneMore)
+			events, err := inspect.ListScheduled(ctx, conn, oneMore)
 			return scheduledList{events[:min(len(events), filter.Limit)], len(events) > filter.Limit}, err
 		},
 	})
@@ -74,8 +75,8 @@ func newListCommand(app *cli.App) *cobra.Command {
 
 // scheduledList is the output of `outbox scheduled list`.
 type scheduledList struct {
-	Events []admin.ScheduledEvent `json:"events"`
-	More   bool                   `json:"more"`
+	Events []inspect.ScheduledEvent `json:"events"`
+	More   bool                     `json:"more"`
 }
 
 func (l scheduledList) Text(display screen.Screen) string {
@@ -137,7 +138,7 @@ func newCancelCommand(app *cli.App) *cobra.Command {
 		Example: "  outbox scheduled cancel remind/17",
 		Args:    cobra.ArbitraryArgs,
 	}, check, func(ctx context.Context, conn *pgx.Conn) error {
-		cancelled, err := admin.CancelScheduled(ctx, conn, keys...)
+		cancelled, err := actions.CancelScheduled(ctx, conn, keys...)
 		if err != nil {
 			return err
 		}

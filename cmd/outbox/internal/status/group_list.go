@@ -9,11 +9,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // NewGroupListCommand returns `outbox group list`.
@@ -30,14 +30,14 @@ the age of the oldest. HOLDS BACK says what waits for the group. A count with a 
 		Watch:        true,
 		ReportsLocks: true,
 		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-			o, err := admin.Look(ctx, conn)
+			o, err := status.Look(ctx, conn)
 			return groupList{o}, err
 		},
 	})
 }
 
 // groupList is the output of `outbox group list`.
-type groupList struct{ *admin.Overview }
+type groupList struct{ *status.Overview }
 
 func (l groupList) Text(display screen.Screen) string {
 	if len(l.Groups) == 0 && display.Width > 0 {
@@ -58,7 +58,7 @@ func (l groupList) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[string][]GroupJSON{"groups": groupsJSON(l.Overview)})
 }
 
-func groupTable(o *admin.Overview) screen.Table {
+func groupTable(o *status.Overview) screen.Table {
 	t := screen.Table{Columns: []screen.Column{
 		{Title: "GROUP", MinWidth: 24, CutMiddle: true, Distinct: true},
 		{Title: "STATE"},
@@ -101,7 +101,7 @@ type GroupJSON struct {
 	HoldsBack    []string   `json:"holds_back"`
 }
 
-func groupsJSON(o *admin.Overview) []GroupJSON {
+func groupsJSON(o *status.Overview) []GroupJSON {
 	all := []GroupJSON{}
 	for _, g := range o.Groups {
 		j := GroupJSON{

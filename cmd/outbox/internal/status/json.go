@@ -5,29 +5,29 @@ import (
 	"strings"
 	"time"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // ProblemJSON is a problem in the JSON output.
 type ProblemJSON struct {
-	Kind         admin.ProblemKind `json:"kind"`
-	Title        string            `json:"title"`
-	Text         string            `json:"text"`
-	Group        string            `json:"group"`
-	Subscriber   string            `json:"subscriber"`
-	Events       int64             `json:"events"`
-	Holds        int64             `json:"holds"`
-	HoldsAtLeast bool              `json:"holds_at_least"`
-	Do           string            `json:"do"`
-	Remedies     []admin.Remedy    `json:"remedies"`
+	Kind         status.ProblemKind `json:"kind"`
+	Title        string             `json:"title"`
+	Text         string             `json:"text"`
+	Group        string             `json:"group"`
+	Subscriber   string             `json:"subscriber"`
+	Events       int64              `json:"events"`
+	Holds        int64              `json:"holds"`
+	HoldsAtLeast bool               `json:"holds_at_least"`
+	Do           string             `json:"do"`
+	Remedies     []status.Remedy    `json:"remedies"`
 }
 
 // verdictJSON is the part of the JSON output that needs no counts.
 type verdictJSON struct {
-	Verdict  admin.Verdict `json:"verdict"`
-	Headline string        `json:"headline"`
-	Summary  string        `json:"summary"`
-	Problems []ProblemJSON `json:"problems"`
+	Verdict  status.Verdict `json:"verdict"`
+	Headline string         `json:"headline"`
+	Summary  string         `json:"summary"`
+	Problems []ProblemJSON  `json:"problems"`
 }
 
 func (s *statusReport) verdictJSON() verdictJSON {
@@ -53,25 +53,25 @@ func (s *statusReport) verdictJSON() verdictJSON {
 // reportJSON is the top level of the JSON output.
 type reportJSON struct {
 	verdictJSON
-	Pending       int64         `json:"pending"`
-	Held          int64         `json:"held"`
-	Retrying      int64         `json:"retrying"`
-	Dead          int64         `json:"dead"`
-	OldestAt      *time.Time    `json:"oldest_at"`
-	NextRetryAt   *time.Time    `json:"next_retry_at"`
-	Published     float64       `json:"published_a_minute"`
-	Subscribers   []object      `json:"subscribers"`
-	Groups        []GroupJSON   `json:"groups"`
-	Workers       admin.Workers `json:"workers"`
-	Server        string        `json:"server"`
-	Database      string        `json:"database"`
-	Standby       bool          `json:"standby"`
-	SchemaVersion int           `json:"schema_version"`
-	SchemaNeeded  int           `json:"schema_needed"`
-	Notify        string        `json:"notify"`
-	Scheduled     int64         `json:"scheduled"`
-	Overdue       int64         `json:"scheduled_overdue"`
-	Withdrawn     int64         `json:"withdrawn"`
+	Pending       int64          `json:"pending"`
+	Held          int64          `json:"held"`
+	Retrying      int64          `json:"retrying"`
+	Dead          int64          `json:"dead"`
+	OldestAt      *time.Time     `json:"oldest_at"`
+	NextRetryAt   *time.Time     `json:"next_retry_at"`
+	Published     float64        `json:"published_a_minute"`
+	Subscribers   []object       `json:"subscribers"`
+	Groups        []GroupJSON    `json:"groups"`
+	Workers       status.Workers `json:"workers"`
+	Server        string         `json:"server"`
+	Database      string         `json:"database"`
+	Standby       bool           `json:"standby"`
+	SchemaVersion int            `json:"schema_version"`
+	SchemaNeeded  int            `json:"schema_needed"`
+	Notify        string         `json:"notify"`
+	Scheduled     int64          `json:"scheduled"`
+	Overdue       int64          `json:"scheduled_overdue"`
+	Withdrawn     int64          `json:"withdrawn"`
 }
 
 // object is a JSON object, which is written with sorted keys.

@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/incident"
 )
 
@@ -13,12 +13,12 @@ import (
 // would look like an empty outbox.
 type lockedStatus struct{ status statusReport }
 
-func newLockedStatus(lock admin.Problem) *lockedStatus {
-	return &lockedStatus{statusReport{Overview: &admin.Overview{
-		Verdict:  admin.Bad,
+func newLockedStatus(lock status.Problem) *lockedStatus {
+	return &lockedStatus{statusReport{Overview: &status.Overview{
+		Verdict:  status.Bad,
 		Headline: incident.LockedHeadline,
 		Summary:  incident.LockedSummary,
-		Problems: []admin.Problem{lock},
+		Problems: []status.Problem{lock},
 	}}}
 }
 

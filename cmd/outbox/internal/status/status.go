@@ -10,12 +10,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/schema"
@@ -61,8 +61,8 @@ locked against reads, the command names the holder and exits with 1.`,
 		Watch:        true,
 		ReportsLocks: true,
 		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-			o, err := admin.Look(ctx, conn)
-			if lock, locked := admin.ProblemOf(err); locked {
+			o, err := status.Look(ctx, conn)
+			if lock, locked := status.ProblemOf(err); locked {
 				return newLockedStatus(lock), nil
 			}
 			return &statusReport{Overview: o, server: errtext.Server(&conn.Config().Config)}, err
@@ -72,14 +72,14 @@ locked against reads, the command names the holder and exits with 1.`,
 
 // statusReport is the output of `outbox status`.
 type statusReport struct {
-	*admin.Overview
+	*status.Overview
 	server string
 }
 
-var verdictTones = map[admin.Verdict]screen.Tone{
-	admin.Well: screen.Good,
-	admin.Warn: screen.Warning,
-	admin.Bad:  screen.Bad,
+var verdictTones = map[status.Verdict]screen.Tone{
+	status.Well: screen.Good,
+	status.Warn: screen.Warning,
+	status.Bad:  screen.Bad,
 }
 
 func (s *statusReport) Text(display screen.Screen) string {
@@ -104,7 +104,7 @@ func (s *statusReport) Text(display screen.Screen) string {
 
 	b.WriteString("\n")
 	paragraph(0, s.footer())
-	paragraph(0, admin.Unchecked)
+	paragraph(0, status.Unchecked)
 	return b.String()
 }
 
@@ -115,7 +115,7 @@ func (s *statusReport) verdictText(display screen.Screen) string {
 	paragraph := func(indent int, text string) { b.WriteString(wrapParagraph(display, indent, text)) }
 	paragraph(0, s.Summary)
 	// Suggest a command only if no worker has ever run.
-	if s.Verdict == admin.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 && s.Headline == "Nobody delivers" {
+	if s.Verdict == status.Bad && s.Workers.BlockedBy == nil && len(s.Groups) == 0 && s.Headline == "Nobody delivers" {
 		b.WriteString("    " + display.Paint(screen.Bold, "outbox run --group NAME --sink URL") + "\n")
 		paragraph(4, "or start your service, if it has the worker.")
 	}
@@ -135,7 +135,7 @@ func (s *statusReport) verdictText(display screen.Screen) string {
 
 // problemText returns a problem with its errors and remedies. It wraps the title and the errors,
 // because a title names the subscriber, and a wrapped Go error has its cause at the end.
-func problemText(display screen.Screen, p admin.Problem) string {
+func problemText(display screen.Screen, p status.Problem) string {
 	var b strings.Builder
 	paragraph := func(text string) { b.WriteString(wrapParagraph(display, 2, text)) }
 	for line := range strings.Lines(wrapParagraph(display, 0, p.Title)) {
@@ -222,7 +222,7 @@ func (s *statusReport) footer() string {
 	if !s.Scheduled.Readable && s.SchemaVersion >= s.SchemaNeeded {
 		parts = append(parts, "cannot read events.outbox_scheduled")
 	}
-	if slices.ContainsFunc(s.Workers.Owners, func(o admin.Owner) bool { return pgnames.Pooled(o.Application) }) {
+	if slices.ContainsFunc(s.Workers.Owners, func(o status.Owner) bool { return pgnames.Pooled(o.Application) }) {
 		parts = append(parts, "pooled workers poll")
 	}
 	if s.Workers.Standbys > 0 {

@@ -8,11 +8,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // NewSubscriberListCommand returns `outbox subscriber list`.
@@ -51,18 +52,18 @@ type subscriberRow struct {
 	LacksAtLeast bool     `json:"lacks_at_least"`
 	Dead         int64    `json:"dead"`
 	DeadAtLeast  bool     `json:"dead_at_least"`
-	verdict      admin.Verdict
+	verdict      status.Verdict
 	hasProblem   bool
 }
 
 func readSubscribers(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-	o, err := admin.Look(ctx, conn)
+	o, err := status.Look(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
 	rows := []subscriberRow{}
 	for _, s := range o.Subscribers {
-		types, err := admin.SubscribedTypes(ctx, conn, s.Name)
+		types, err := inspect.SubscribedTypes(ctx, conn, s.Name)
 		if err != nil {
 			return nil, err
 		}

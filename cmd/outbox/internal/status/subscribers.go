@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // maxUnfoldedSubscribers is the number of subscribers up to which a terminal lists them all.
@@ -21,8 +21,8 @@ func (s *statusReport) subscribersText(display screen.Screen) string {
 	if display.Width == 0 {
 		return display.Table(s.subscriberTable(s.Subscribers))
 	}
-	var troubled, paused, others []admin.SubscriberStatus
-	quiet := make(map[string][]admin.SubscriberStatus)
+	var troubled, paused, others []status.SubscriberStatus
+	quiet := make(map[string][]status.SubscriberStatus)
 	for _, sub := range s.Subscribers {
 		switch {
 		case sub.PausedAt != nil:
@@ -54,13 +54,13 @@ func (s *statusReport) subscribersText(display screen.Screen) string {
 }
 
 // hasOwnProblem reports whether something is wrong with sub itself, and not only with its group.
-func hasOwnProblem(o *admin.Overview, sub *admin.SubscriberStatus) bool {
-	return sub.Failing > 0 || sub.Dead > 0 || slices.ContainsFunc(o.Problems, func(p admin.Problem) bool {
-		return p.Subscriber == sub.Name && p.Kind != admin.ProblemStarting
+func hasOwnProblem(o *status.Overview, sub *status.SubscriberStatus) bool {
+	return sub.Failing > 0 || sub.Dead > 0 || slices.ContainsFunc(o.Problems, func(p status.Problem) bool {
+		return p.Subscriber == sub.Name && p.Kind != status.ProblemStarting
 	})
 }
 
-func (s *statusReport) subscriberTable(subscribers []admin.SubscriberStatus) screen.Table {
+func (s *statusReport) subscriberTable(subscribers []status.SubscriberStatus) screen.Table {
 	t := screen.Table{Columns: []screen.Column{
 		{Title: "SUBSCRIBER", MinWidth: 12, CutMiddle: true, Distinct: true},
 		{Title: "STATE"},

@@ -8,7 +8,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
@@ -16,6 +15,8 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -52,8 +53,8 @@ tell later whether a subscriber has received that event.`,
   outbox group rename billing invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
 		var subscribers []string
-		renamed, err := renameGroup(ctx, app, conn, names[0], names[1], func(db admin.DB) (err error) {
-			subscribers, err = admin.RenameGroup(ctx, db, names[0], names[1])
+		renamed, err := renameGroup(ctx, app, conn, names[0], names[1], func(db transaction.DB) (err error) {
+			subscribers, err = actions.RenameGroup(ctx, db, names[0], names[1])
 			return err
 		})
 		if !renamed || err != nil {
@@ -93,7 +94,7 @@ group is written ''.`,
 				}
 			}
 		}
-		if err := admin.ForgetGroup(ctx, conn, names[0]); err != nil {
+		if err := actions.ForgetGroup(ctx, conn, names[0]); err != nil {
 			return err
 		}
 		return app.Printf("removed %s\n", label)
@@ -123,7 +124,7 @@ handler.`,
 		Example: `  outbox group forget-standby billing --subscriber billing/mail --type UserSignedUp
   outbox group forget-standby billing`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
-		ended, err := admin.ForgetAwaited(ctx, conn, names[0], subscriber, types)
+		ended, err := actions.ForgetAwaited(ctx, conn, names[0], subscriber, types)
 		if err != nil {
 			return err
 		}

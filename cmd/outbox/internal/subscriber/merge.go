@@ -7,7 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
@@ -15,6 +14,8 @@ import (
 	"github.com/outbox/outbox/internal/group/scans"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -24,11 +25,11 @@ type merge struct {
 	target          string // describes the existing name
 	group, newGroup string
 	newNames        map[string]string // by subscriber
-	rename          func(admin.DB) error
+	rename          func(transaction.DB) error
 }
 
 // renameGroup calls rename for a group, and reports whether it has. See [merge.run].
-func renameGroup(ctx context.Context, app *cli.App, conn *pgx.Conn, group, newName string, rename func(admin.DB) error) (bool, error) {
+func renameGroup(ctx context.Context, app *cli.App, conn *pgx.Conn, group, newName string, rename func(transaction.DB) error) (bool, error) {
 	all, err := database.Queries(conn).GroupsToChange(ctx)
 	if err != nil {
 		return false, err
@@ -51,7 +52,7 @@ func renameSubscriber(ctx context.Context, app *cli.App, conn *pgx.Conn, name, n
 	if err != nil {
 		return false, err
 	}
-	rename := func(db admin.DB) error { return admin.Rename(ctx, db, name, newName) }
+	rename := func(db transaction.DB) error { return actions.Rename(ctx, db, name, newName) }
 	i := slices.IndexFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return slices.Contains(g.Subscribers, newName) })
 	if i < 0 || name == newName {
 		return true, rename(conn)

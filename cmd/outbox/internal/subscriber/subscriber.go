@@ -10,16 +10,19 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/cmd/outbox/internal/status"
+	statuscmd "github.com/outbox/outbox/cmd/outbox/internal/status"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -34,12 +37,12 @@ replicas, and survives restarts.`,
 		Example: `  outbox pause billing/analytics
   outbox status                 which subscribers are paused`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		since, err := admin.Pause(ctx, conn, name, admin.Order{By: cli.Operator()})
+		since, err := actions.Pause(ctx, conn, name, actions.Order{By: cli.Operator()})
 		if err != nil {
 			return err
 		}
 		return app.Printf("%s has been paused since %s. To end the pause: `%s`\n",
-			words.Clean(name), screen.DateTime(&since), status.ResumeCommandLine(name))
+			words.Clean(name), screen.DateTime(&since), statuscmd.ResumeCommandLine(name))
 	})
 }
 
@@ -55,7 +58,7 @@ A receiver can ask for a pause too, as with 429 and Retry-After. To end that pau
 subscriber and then resume it.`,
 		Example: `  outbox resume billing/analytics`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		if err := admin.Resume(ctx, conn, name, admin.Order{By: cli.Operator()}); err != nil {
+		if err := actions.Resume(ctx, conn, name, actions.Order{By: cli.Operator()}); err != nil {
 			return err
 		}
 		notes := delayNotes(ctx, app, conn, name)
@@ -69,7 +72,7 @@ subscriber and then resume it.`,
 // delayNotes says why the subscriber gets no events now, if its receiver has requested a pause or
 // if it is missing.
 func delayNotes(ctx context.Context, app *cli.App, conn *pgx.Conn, name string) string {
-	pauses, err := admin.FindReceiverPauses(ctx, conn, states.Part{Subscriber: name})
+	pauses, err := status.FindReceiverPauses(ctx, conn, states.Part{Subscriber: name})
 	return events.PauseNotes(app, pauses, err) + events.MissingNote(ctx, app, conn, name)
 }
 
@@ -84,7 +87,7 @@ In a named group, a subscriber is written GROUP/NAME.`,
   outbox subscriber replay billing/analytics --since 7d
   outbox subscriber rename billing/analytics billing/reports
   outbox subscriber forget billing/analytics`,
-	}, status.NewSubscriberListCommand(app), newReplayCommand(app), newRenameCommand(app), newForgetCommand(app))
+	}, statuscmd.NewSubscriberListCommand(app), newReplayCommand(app), newRenameCommand(app), newForgetCommand(app))
 }
 
 func newReplayCommand(app *cli.App) *cobra.Command {
@@ -111,12 +114,12 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
   outbox subscriber replay billing/analytics --since 7d
   outbox subscriber replay billing/analytics --since 2026-12-01`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
-		options := admin.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()}
-		skipped, err := admin.SkippedByReplay(ctx, conn, name, since.Time)
+		options := actions.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()}
+		skipped, err := actions.SkippedByReplay(ctx, conn, name, since.Time)
 		if err != nil {
 			return err
 		}
-		note := events.SkippedNote(skipped, admin.Filter{Subscriber: name})
+		note := events.SkippedNote(skipped, inspect.Filter{Subscriber: name})
 		if !dryRun && !yes && screen.IsTerminal(app.Stdin) && screen.IsTerminal(app.Stderr) {
 			confirmed, err := confirmReplay(ctx, app, conn, name, options, note)
 			if !confirmed {
@@ -156,7 +159,7 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 
 // confirmReplay reports whether a replay may go ahead. If it has any events, the user must confirm,
 // and sees note first.
-func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o admin.ReplayOptions, note string) (bool, error) {
+func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o actions.ReplayOptions, note string) (bool, error) {
 	o.DryRun = true
 	planned, err := replay(ctx, app, conn, name, o)
 	if err != nil || planned.Events == 0 {
@@ -167,14 +170,14 @@ func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name strin
 	return app.Confirm(ctx, note+question)
 }
 
-// replay runs [admin.Replay], with a progress line if standard error is a terminal.
-func replay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o admin.ReplayOptions) (admin.Replayed, error) {
+// replay runs [actions.Replay], with a progress line if standard error is a terminal.
+func replay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o actions.ReplayOptions) (actions.Replayed, error) {
 	if !screen.IsTerminal(app.Stderr) {
-		return admin.Replay(ctx, conn, name, o)
+		return actions.Replay(ctx, conn, name, o)
 	}
 	fmt.Fprint(app.Stderr, "looking for the events")
 	defer fmt.Fprint(app.Stderr, screen.ClearLine)
-	return admin.ReplayWithProgress(ctx, conn, name, o, func(done, all admin.Replayed) {
+	return actions.ReplayWithProgress(ctx, conn, name, o, func(done, all actions.Replayed) {
 		fmt.Fprintf(app.Stderr, "%squeued %d %% of %s",
 			screen.ClearLine, 100*done.Events/all.Events, screen.Count(all.Events, "event"))
 	})
@@ -227,7 +230,7 @@ dead letters stay.`,
 		if err != nil {
 			return err
 		}
-		if name == admin.OwnPoller && slices.ContainsFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.HasPoller }) {
+		if name == groups.OwnPoller && slices.ContainsFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.HasPoller }) {
 			return retirePoller(ctx, app, conn)
 		}
 		if !yes {
@@ -235,7 +238,7 @@ dead letters stay.`,
 				return err
 			}
 		}
-		if err := admin.Forget(ctx, conn, name); err != nil {
+		if err := actions.Forget(ctx, conn, name); err != nil {
 			return err
 		}
 		return app.Printf("removed %s\n", words.Clean(name))
@@ -247,7 +250,7 @@ dead letters stay.`,
 // retirePoller removes the subscriber that represents the service's own poller. It needs no
 // confirmation, because the poller's events and dead letters are kept.
 func retirePoller(ctx context.Context, app *cli.App, conn *pgx.Conn) error {
-	err := admin.Forget(ctx, conn, admin.OwnPoller)
+	err := actions.Forget(ctx, conn, groups.OwnPoller)
 	if err != nil {
 		return err
 	}

@@ -10,9 +10,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -95,7 +96,7 @@ func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) ([]int64, error) {
 	for _, state := range wanted {
 		filter := t.filter
 		filter.State = state
-		list, err := admin.List(ctx, tx, filter, states.Page{Limit: n, Newest: true})
+		list, err := inspect.List(ctx, tx, filter, states.Page{Limit: n, Newest: true})
 		if err != nil {
 			return nil, err
 		}
@@ -191,8 +192,8 @@ func sameTime(a, b pgtype.Timestamptz) bool {
 }
 
 // readStates reads the current state of the events that pass the type and aggregate filters.
-func (t *tail) readStates(ctx context.Context, db admin.DB, ids []int64) ([]states.Event, error) {
-	events, err := admin.Read(ctx, db, ids)
+func (t *tail) readStates(ctx context.Context, db transaction.DB, ids []int64) ([]states.Event, error) {
+	events, err := inspect.Read(ctx, db, ids)
 	f := t.filter
 	return slices.DeleteFunc(events, func(e states.Event) bool {
 		return f.EventType != "" && f.EventType != e.EventType || !f.MatchesAggregate(e.AggregateType, e.AggregateID)

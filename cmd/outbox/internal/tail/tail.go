@@ -15,11 +15,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -123,7 +123,7 @@ unavailable, it reconnects and catches up. -o json prints events as sinks delive
 type tail struct {
 	app           *cli.App
 	target        *database.Target
-	filter        admin.Filter
+	filter        inspect.Filter
 	states        []states.State // nil for all states
 	firstLineOnly bool           // whether later changes of an event are omitted
 	outcomeWait   time.Duration  // see defaultOutcomeWait

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // FoldFrom is the number of similar notes from which text output folds them into one.
@@ -23,7 +23,7 @@ func examples(names []string) string {
 
 // Problem is a problem as the text of `outbox status` and `outbox doctor` shows it.
 type Problem struct {
-	admin.Problem
+	status.Problem
 	// Repeats is set if an earlier problem stands for this one.
 	Repeats bool
 	// Others names the subscribers or groups whose problems this one stands for.
@@ -32,12 +32,12 @@ type Problem struct {
 
 // FoldProblems finds the problems that repeat for several subscribers or groups. It keeps all
 // problems, in their order.
-func FoldProblems(problems []admin.Problem) []Problem {
+func FoldProblems(problems []status.Problem) []Problem {
 	folded := make([]Problem, len(problems))
 	repeatsOf := make(map[int][]int)
 	for i, p := range problems {
 		folded[i].Problem = p
-		first := slices.IndexFunc(problems[:i], func(earlier admin.Problem) bool { return alike(earlier, p) })
+		first := slices.IndexFunc(problems[:i], func(earlier status.Problem) bool { return alike(earlier, p) })
 		if first >= 0 {
 			repeatsOf[first] = append(repeatsOf[first], i)
 		}
@@ -55,20 +55,20 @@ func FoldProblems(problems []admin.Problem) []Problem {
 }
 
 // alike reports whether two problems have the same kind, the same errors and the same advice.
-func alike(a, b admin.Problem) bool {
-	sameAdvice := func(a, b admin.Remedy) bool { return a.When == b.When }
-	sameError := func(a, b admin.ErrorCount) bool { return a.Text == b.Text }
+func alike(a, b status.Problem) bool {
+	sameAdvice := func(a, b status.Remedy) bool { return a.When == b.When }
+	sameError := func(a, b status.ErrorCount) bool { return a.Text == b.Text }
 	return subject(a) != "" && subject(b) != "" && a.Kind == b.Kind &&
 		slices.EqualFunc(a.Errors, b.Errors, sameError) && slices.EqualFunc(a.Remedies, b.Remedies, sameAdvice)
 }
 
 // subject returns the subscriber or the group that has the problem. It returns "" for a problem
 // that never folds: failing events, which admin has already grouped, and a single worker's trouble.
-func subject(p admin.Problem) string {
+func subject(p status.Problem) string {
 	switch p.Kind {
-	case admin.ProblemFailing:
+	case status.ProblemFailing:
 		return ""
-	case admin.ProblemDown, admin.ProblemDegraded, admin.ProblemDiffering:
+	case status.ProblemDown, status.ProblemDegraded, status.ProblemDiffering:
 		return p.Group
 	}
 	return p.Subscriber
@@ -78,8 +78,8 @@ func subject(p admin.Problem) string {
 func FailuresFirst(problems []Problem) []Problem {
 	rank := func(p Problem) int {
 		switch p.Kind {
-		case admin.ProblemPaused, admin.ProblemStarting, admin.ProblemStopping, admin.ProblemAwaited, admin.ProblemDegraded,
-			admin.ProblemWithdrawn, admin.ProblemReplaying:
+		case status.ProblemPaused, status.ProblemStarting, status.ProblemStopping, status.ProblemAwaited, status.ProblemDegraded,
+			status.ProblemWithdrawn, status.ProblemReplaying:
 			return 1
 		}
 		return 0

@@ -16,7 +16,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // Each test here sets up one combination that TestChaos reaches only by chance.
@@ -35,7 +36,7 @@ func overtake(s scene, aggregates, steps int) (w worker, fast, slow *subscriber,
 	w = s.start(outbox.Config{}, fast, slow)
 	s.publish("A", aggregates, 1, 1)
 	s.expect(slow, aggregates, 1)
-	s.awaitStatus("all failures", func(o *admin.Overview) bool { return o.Retrying == int64(aggregates) })
+	s.awaitStatus("all failures", func(o *status.Overview) bool { return o.Retrying == int64(aggregates) })
 	release = s.stall(slow)
 	s.publish("A", aggregates, 2, steps)
 	s.awaitCalls(slow, aggregates)
@@ -215,7 +216,7 @@ func TestStrayProgramTakesNoEvents(t *testing.T) {
 		s.start(outbox.Config{}, a, b)
 		s.publish("A", 20, 2, 3)
 		s.awaitCalls(debug, 40)
-		s.awaitStatus("a problem", func(o *admin.Overview) bool { return o.Verdict != admin.Well })
+		s.awaitStatus("a problem", func(o *status.Overview) bool { return o.Verdict != status.Well })
 		stray.stop()
 		s.publish("A", 20, 4, 4)
 		s.expect(a, 20, upTo(4)...)
@@ -259,8 +260,8 @@ func TestNarrowerTypesDropNothing(t *testing.T) {
 		b.types = "A"
 		w = s.start(outbox.Config{}, a, b)
 		s.expect(b, 10, 2)
-		s.awaitStatus("10 waiting events", func(o *admin.Overview) bool {
-			return len(o.Problems) == 1 && o.Problems[0].Kind == admin.ProblemAwaited && o.Problems[0].Events == 10
+		s.awaitStatus("10 waiting events", func(o *status.Overview) bool {
+			return len(o.Problems) == 1 && o.Problems[0].Kind == status.ProblemAwaited && o.Problems[0].Events == 10
 		})
 		w.stop()
 
@@ -279,13 +280,13 @@ func TestReplayForSubscriberThatIsBehind(t *testing.T) {
 		w = s.start(outbox.Config{}, a, b)
 		s.publish("A", aggregates, 1, 5)
 		s.expect(b, aggregates, upTo(5)...)
-		s.awaitStatus("all published", func(o *admin.Overview) bool { return o.OldestAt == nil })
+		s.awaitStatus("all published", func(o *status.Overview) bool { return o.OldestAt == nil })
 		return w, a, b
 	}
 	replay := func(s scene, a, b *subscriber) {
 		s.publish("A", aggregates, 6, 8)
 		s.expect(a, aggregates, upTo(8)...)
-		_, err := admin.Replay(s.Context(), s.db.Pool, s.stored(b), admin.ReplayOptions{Since: time.Now().Add(-time.Hour)})
+		_, err := actions.Replay(s.Context(), s.db.Pool, s.stored(b), actions.ReplayOptions{Since: time.Now().Add(-time.Hour)})
 		s.must(err)
 	}
 	t.Run("paused", func(t *testing.T) {
@@ -334,7 +335,7 @@ func TestNewSubscriberInheritsNoFailure(t *testing.T) {
 
 		s.start(outbox.Config{}, a, b)
 		s.expect(b, 10, upTo(2)[first-1:]...)
-		for _, p := range s.awaitStatus("10 failures", func(o *admin.Overview) bool { return o.Retrying == 10 }).Problems {
+		for _, p := range s.awaitStatus("10 failures", func(o *status.Overview) bool { return o.Retrying == 10 }).Problems {
 			if p.Subscriber == s.stored(b) {
 				s.Errorf("status says: %s", p.Title)
 			}
@@ -351,7 +352,7 @@ func TestCleanStopDuringFetchForPausedSubscriber(t *testing.T) {
 		w := s.startPaused(a, b)
 		s.publish("B", 1, 1, 1)
 		s.expect(b, 1, 1)
-		s.awaitStatus("all published", func(o *admin.Overview) bool { return o.OldestAt == nil })
+		s.awaitStatus("all published", func(o *status.Overview) bool { return o.OldestAt == nil })
 		locker := s.db.Connect(s)
 		_, err := locker.Exec(s.Context(), `BEGIN; LOCK events.outbox; SELECT events.publish('order', 0, 'A', '{"N": 1}')`)
 		s.must(err)

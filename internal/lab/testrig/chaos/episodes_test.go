@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/actions"
 )
 
 // episode is one disturbance. It leaves its group running, and its receivers answering.
@@ -124,14 +124,14 @@ func (p program) others(subscriber string) []string {
 func paused(p program, subscriber string, meanwhile episode) episode {
 	return episode{fmt.Sprintf("pause %s, %s, resume", subscriber, meanwhile.text), func(r *run) {
 		r.whileUp(func() {
-			_, err := admin.Pause(r.ctx, r.db.pool, subscriber, admin.Order{})
+			_, err := actions.Pause(r.ctx, r.db.pool, subscriber, actions.Order{})
 			r.must(err)
 		})
 		r.sleep(disturbanceTime)
 		r.catchUp(p.others(subscriber)...)
 		r.noteStuck(subscriber)
 		meanwhile.play(r)
-		r.whileUp(func() { r.must(admin.Resume(r.ctx, r.db.pool, subscriber, admin.Order{})) })
+		r.whileUp(func() { r.must(actions.Resume(r.ctx, r.db.pool, subscriber, actions.Order{})) })
 	}}
 }
 
@@ -166,7 +166,7 @@ func replay(subscriber string) episode {
 			from := r.now()
 			since := time.Now().Add(-4 * time.Second)
 			r.despiteLocks(func() error {
-				_, err := admin.Replay(r.ctx, r.db.pool, subscriber, admin.ReplayOptions{Since: since})
+				_, err := actions.Replay(r.ctx, r.db.pool, subscriber, actions.ReplayOptions{Since: since})
 				return err
 			})
 			events := column[int](r, r.db.pool, selectEvents+"WHERE occurred_at >= $1", since)
@@ -209,7 +209,7 @@ func detour(right, other program, meanwhile episode) episode {
 			r.awaitBackfills(missing)
 		}
 		for _, name := range only(other, right) {
-			r.whileUp(func() { r.despiteLocks(func() error { return admin.Forget(r.ctx, r.db.pool, name) }) })
+			r.whileUp(func() { r.despiteLocks(func() error { return actions.Forget(r.ctx, r.db.pool, name) }) })
 		}
 	}}
 }

@@ -22,9 +22,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
@@ -239,13 +239,13 @@ func (r *run) catchUp(subscribers ...string) {
 func (r *run) status(subscriber string) Status {
 	r.db.up.RLock()
 	defer r.db.up.RUnlock()
-	o, err := admin.Look(r.ctx, r.db.pool)
+	o, err := status.Look(r.ctx, r.db.pool)
 	r.must(err)
-	s := Status{At: r.now(), Healthy: o.Verdict != admin.Bad, Text: o.Headline}
+	s := Status{At: r.now(), Healthy: o.Verdict != status.Bad, Text: o.Headline}
 	for _, p := range o.Problems {
 		s.Text += "; " + p.Title
 		own := p.Subscriber == subscriber || p.Subscriber == "" && groups.Stored(p.Group, path.Base(subscriber)) == subscriber
-		if own && p.Kind != admin.ProblemDead {
+		if own && p.Kind != status.ProblemDead {
 			s.Healthy = false
 		}
 	}

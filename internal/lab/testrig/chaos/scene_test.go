@@ -19,6 +19,9 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // scene is a database with one group, whose workers run in the test's process.
@@ -196,11 +199,11 @@ func (s scene) awaitCalls(u *subscriber, n int) {
 }
 
 // awaitStatus returns the first status that passes a test.
-func (s scene) awaitStatus(what string, passes func(*admin.Overview) bool) (o *admin.Overview) {
+func (s scene) awaitStatus(what string, passes func(*status.Overview) bool) (o *status.Overview) {
 	s.Helper()
 	pgtest.Eventually(s, func() error {
 		var err error
-		o, err = admin.Look(s.Context(), s.db.Pool)
+		o, err = status.Look(s.Context(), s.db.Pool)
 		s.must(err)
 		if !passes(o) {
 			return fmt.Errorf("status = %q with the problems %+v, want a status with %s", o.Summary, o.Problems, what)
@@ -253,22 +256,22 @@ func (s scene) startPaused(subscribers ...*subscriber) worker {
 	first := s.start(outbox.Config{}, subscribers...)
 	s.awaitShares(first)
 	first.stop()
-	_, err := admin.Pause(s.Context(), s.db.Pool, s.stored(subscribers[0]), admin.Order{})
+	_, err := actions.Pause(s.Context(), s.db.Pool, s.stored(subscribers[0]), actions.Order{})
 	s.must(err)
 	return s.start(outbox.Config{}, subscribers...)
 }
 
 func (s scene) resume(u *subscriber) {
 	s.Helper()
-	s.must(admin.Resume(s.Context(), s.db.Pool, s.stored(u), admin.Order{}))
+	s.must(actions.Resume(s.Context(), s.db.Pool, s.stored(u), actions.Order{}))
 }
 
 // mend lets a subscriber accept again, and retries all failed events.
 func (s scene) mend(u *subscriber) {
 	s.Helper()
 	u.answers(nil)
-	parts, err := admin.Find(s.Context(), s.db.Pool, admin.Filter{State: admin.Retrying})
+	parts, err := inspect.Find(s.Context(), s.db.Pool, inspect.Filter{State: admin.Retrying})
 	s.must(err)
-	_, err = admin.Retry(s.Context(), s.db.Pool, parts, admin.Order{})
+	_, err = actions.Retry(s.Context(), s.db.Pool, parts, actions.Order{})
 	s.must(err)
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 // booking is a row that a handler has written.
@@ -113,7 +113,7 @@ func (p *player) checkDead(s *subscriber, e *event) error {
 	if s.debts[e].dead {
 		return nil
 	}
-	detail, err := admin.Show(p.ctx, p.db.Pool, e.id)
+	detail, err := inspect.Show(p.ctx, p.db.Pool, e.id)
 	if err != nil {
 		return refused(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 // followed is a retry or resend whose progress an operator watches.
@@ -48,7 +49,7 @@ func (p *player) checkProgress() error {
 			isOpen := func(s *subscriber) bool { return s.withdrawn[e] == nil && p.model.mayLack(s, e) }
 			isOver = isOver && !slices.ContainsFunc(p.model.all(), isOpen)
 		}
-		got, err := admin.Follow(p.ctx, p.db.Pool, f.action)
+		got, err := inspect.Follow(p.ctx, p.db.Pool, f.action)
 		switch {
 		case err != nil:
 			return refused(err)

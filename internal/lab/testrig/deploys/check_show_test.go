@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/operate/delivery"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -41,7 +41,7 @@ func (p *player) sample() []*event {
 }
 
 func (p *player) checkShow(e *event) error {
-	detail, err := admin.Show(p.ctx, p.db.Pool, e.id)
+	detail, err := inspect.Show(p.ctx, p.db.Pool, e.id)
 	if err != nil {
 		return refused(err)
 	}
@@ -64,7 +64,7 @@ func (p *player) checkShow(e *event) error {
 }
 
 // outcomeFor returns a subscriber's outcome. Leaving a subscriber out means "not subscribed".
-func outcomeFor(detail *admin.Detail, name string) delivery.Outcome {
+func outcomeFor(detail *inspect.Detail, name string) delivery.Outcome {
 	for _, outcome := range detail.Outcomes {
 		if outcome.Subscriber == name {
 			return outcome

@@ -4,24 +4,24 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // checkStatus checks that the overview names the model's subscribers, and whatever waits for them.
 func (p *player) checkStatus() error {
-	overview, err := admin.Look(p.ctx, p.db.Pool)
+	overview, err := status.Look(p.ctx, p.db.Pool)
 	if err != nil {
 		return refused(err)
 	}
-	i := slices.IndexFunc(overview.Groups, func(g admin.Group) bool { return g.Name == p.config.Group })
+	i := slices.IndexFunc(overview.Groups, func(g status.Group) bool { return g.Name == p.config.Group })
 	if i < 0 {
 		return fmt.Errorf("%w: it lists %d groups, want %q among them", errStatus, len(overview.Groups), p.config.Group)
 	}
-	statuses := map[string]admin.SubscriberStatus{}
+	statuses := map[string]status.SubscriberStatus{}
 	for _, status := range overview.Groups[i].Subscribers {
 		statuses[status.Name] = status
 	}
-	waits := map[string]admin.Awaited{}
+	waits := map[string]status.Awaited{}
 	for _, awaited := range overview.Groups[i].Awaited {
 		awaited.Events.N += waits[awaited.Subscriber].Events.N
 		awaited.Types = append(awaited.Types, waits[awaited.Subscriber].Types...)
@@ -43,20 +43,20 @@ func (p *player) checkStatus() error {
 	if len(statuses)+len(waits) > 0 {
 		return fmt.Errorf("%w: it also lists %v and the waits %v, want no former subscribers", errStatus, statuses, waits)
 	}
-	if overview.Verdict != admin.Well && p.areOnlyDrops(overview.Problems) {
-		return fmt.Errorf("%w: verdict = %q, want %q: a dropped type is no fault", errStatus, overview.Verdict, admin.Well)
+	if overview.Verdict != status.Well && p.areOnlyDrops(overview.Problems) {
+		return fmt.Errorf("%w: verdict = %q, want %q: a dropped type is no fault", errStatus, overview.Verdict, status.Well)
 	}
 	return p.checkAwaited(overview.Groups[i].Awaited, overview.Problems)
 }
 
 // checkAwaited checks that waiting events are a problem, unless a standby of another release runs.
-func (p *player) checkAwaited(waits []admin.Awaited, problems []admin.Problem) error {
+func (p *player) checkAwaited(waits []status.Awaited, problems []status.Problem) error {
 	if slices.ContainsFunc(p.in(alive), func(r *replica) bool { return !r.release.equal(p.model.release) }) {
 		return nil
 	}
-	waits = slices.DeleteFunc(waits, func(a admin.Awaited) bool { return a.Events.N == 0 })
-	problems = slices.DeleteFunc(problems, func(pr admin.Problem) bool { return pr.Kind != admin.ProblemAwaited })
-	reports := func(pr admin.Problem, a admin.Awaited) bool {
+	waits = slices.DeleteFunc(waits, func(a status.Awaited) bool { return a.Events.N == 0 })
+	problems = slices.DeleteFunc(problems, func(pr status.Problem) bool { return pr.Kind != status.ProblemAwaited })
+	reports := func(pr status.Problem, a status.Awaited) bool {
 		return pr.Subscriber == a.Subscriber && pr.Events == a.Events.N
 	}
 	if !slices.EqualFunc(problems, waits, reports) {
@@ -66,17 +66,17 @@ func (p *player) checkAwaited(waits []admin.Awaited, problems []admin.Problem) e
 }
 
 // areOnlyDrops reports whether there are problems, and all of them name dropped types.
-func (p *player) areOnlyDrops(problems []admin.Problem) bool {
+func (p *player) areOnlyDrops(problems []status.Problem) bool {
 	for _, problem := range problems {
 		hasDropped := func(s *subscriber) bool { return p.stored(s.name) == problem.Subscriber && !s.hadStandby }
-		if problem.Kind != admin.ProblemAwaited || !slices.ContainsFunc(p.model.all(), hasDropped) {
+		if problem.Kind != status.ProblemAwaited || !slices.ContainsFunc(p.model.all(), hasDropped) {
 			return false
 		}
 	}
 	return len(problems) > 0
 }
 
-func (m *model) compareStatus(s *subscriber, status admin.SubscriberStatus, awaited admin.Awaited) error {
+func (m *model) compareStatus(s *subscriber, status status.SubscriberStatus, awaited status.Awaited) error {
 	switch listed := status.Name != ""; {
 	case listed != s.registered:
 		return fmt.Errorf("listed = %t, want %t: exactly the registered subscribers are listed", listed, s.registered)

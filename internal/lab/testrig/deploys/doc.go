@@ -3,7 +3,7 @@
 //
 // A history is a list of steps, such as starting a replica or publishing an event. The test plays
 // it with real workers, whose TypedTx handlers book each event in a table. A model without SQL
-// follows the same steps. It judges each booking, and the answers of admin.Show and admin.Look.
+// follows the same steps. It judges each booking, and the answers of inspect.Show and status.Look.
 //
 // A release in a history states what its author means, and the model judges by that alone: a
 // subscriber gets every event of its types, unless the author meant to hand them over.
@@ -14,7 +14,7 @@
 //  2. A withdrawal stops every match that would still be sent, except for scheduled events.
 //  3. Ending a replay or resend takes no first delivery, and leaves no dead letter except those of
 //     the subscriber's earlier requests.
-//  4. admin.Show and admin.Follow report a delivery only if a handler has booked the event.
+//  4. inspect.Show and inspect.Follow report a delivery only if a handler has booked the event.
 //  5. A rename or move changes none of this.
 //
 // A replica that may have fetched a delivery before its withdrawal may still book it, but only

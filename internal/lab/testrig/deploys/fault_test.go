@@ -14,8 +14,8 @@ const (
 	errOrder    fault = "booked out of order"
 	errLost     fault = "not delivered"
 	errArchived fault = "archived too early"
-	errShow     fault = "admin.Show is wrong"
-	errStatus   fault = "admin.Look is wrong"
+	errShow     fault = "inspect.Show is wrong"
+	errStatus   fault = "status.Look is wrong"
 	errWorker   fault = "a worker does not work"
 	errRefused  fault = "an operator's action failed"
 
@@ -23,6 +23,6 @@ const (
 	errEscaped   fault = "a withdrawal has missed a delivery"
 	errTaken     fault = "an action has stopped the wrong delivery"
 	errLeftover  fault = "an ended replay has left a dead letter"
-	errParts     fault = "admin.PartsOfAction is wrong"
-	errFollow    fault = "admin.Follow is wrong"
+	errParts     fault = "inspect.PartsOfAction is wrong"
+	errFollow    fault = "inspect.Follow is wrong"
 )

@@ -246,7 +246,7 @@ func (g *generator) traffic() {
 		g.add(commit)
 	}
 	if !g.oneIn(3) {
-		g.add(pick(g, settle, settle, settle, inspect))
+		g.add(pick(g, settle, settle, settle, examine))
 	}
 }
 

@@ -55,7 +55,7 @@ const (
 	relapse  verb = "relapse"  // [reject]: let the handlers fail or reject all booked events
 
 	withdraw  verb = "withdraw"   // TYPE [SUBSCRIBER]: withdraw the unpublished events
-	giveUp    verb = "give-up"    // TYPE: admin.PassUndelivered, if no replica runs
+	giveUp    verb = "give-up"    // TYPE: actions.PassUndelivered, if no replica runs
 	discard   verb = "discard"    // discard the withdrawn deliveries, by action
 	restore   verb = "restore"    // [id]: retry, and get the withdrawn deliveries back by action or id
 	retryAll  verb = "retry-all"  // retry, and retry all other dead letters by filter
@@ -66,12 +66,12 @@ const (
 	retry   verb = "retry"          // repair, and retry the rejected events
 	pause   verb = "pause"          // SUBSCRIBER
 	resume  verb = "resume"         // resume all subscribers
-	rename  verb = "rename"         // OLD NEW: admin.Rename, if no replica runs
+	rename  verb = "rename"         // OLD NEW: actions.Rename, if no replica runs
 	forget  verb = "forget-standby" // admin.ForgetStandby, if no standby runs
 	archive verb = "archive"        // admin.Archive, without a retention
 
 	settle  verb = "settle"  // wait for every delivery that is due
-	inspect verb = "inspect" // settle, and check admin.Show and admin.Look
+	examine verb = "inspect" // settle, and check inspect.Show and status.Look
 	pass    verb = "pass"    // wait until all events are published; no later subscription gets them
 )
 

@@ -40,7 +40,7 @@ type stage struct {
 // tally counts what the histories have checked.
 type tally struct {
 	bookings  atomic.Int64
-	answers   atomic.Int64 // of admin.Show
+	answers   atomic.Int64 // of inspect.Show
 	unknown   atomic.Int64 // among those answers
 	withdrawn atomic.Int64 // deliveries
 }

@@ -143,7 +143,8 @@ func (s *subscriber) unregister() {
 	clear(s.aliases)
 }
 
-// rename follows admin.Rename. If either name ran, the result counts as running the types of both.
+// rename follows actions.Rename. If either name ran, the result counts as running the types of
+// both.
 func (m *model) rename(from, into *subscriber) {
 	from.running = from.running || into.running
 	into.running = from.running

@@ -12,6 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 // act plays an action on deliveries. It first waits for the calls that are due, so that the model
@@ -100,24 +102,24 @@ func (p *player) names(parts []admin.Part, s *subscriber, e *event) bool {
 }
 
 // stop withdraws the matches of f, except those of the relay. It returns what it has selected.
-func (p *player) stop(f admin.Filter) ([]admin.Part, admin.Withdrawn, error) {
+func (p *player) stop(f inspect.Filter) ([]admin.Part, actions.Withdrawn, error) {
 	p.noteStop()
-	parts, err := admin.FindUndelivered(p.ctx, p.db.Pool, f)
+	parts, err := inspect.FindUndelivered(p.ctx, p.db.Pool, f)
 	if err != nil {
-		return nil, admin.Withdrawn{}, refused(err)
+		return nil, actions.Withdrawn{}, refused(err)
 	}
 	parts = slices.DeleteFunc(parts, ofRelay)
-	done, err := admin.Withdraw(p.ctx, p.db.Pool, parts, admin.WithdrawOptions{Order: byOperator})
+	done, err := actions.Withdraw(p.ctx, p.db.Pool, parts, actions.WithdrawOptions{Order: byOperator})
 	return parts, done, refused(err)
 }
 
 func (p *player) deadLetters() ([]admin.Part, error) {
-	parts, err := admin.Find(p.ctx, p.db.Pool, admin.Filter{State: admin.Dead})
+	parts, err := inspect.Find(p.ctx, p.db.Pool, inspect.Filter{State: admin.Dead})
 	return parts, refused(err)
 }
 
 func (p *player) withdraw(t eventType, name string) error {
-	f := admin.Filter{State: admin.Unpublished, EventType: string(t)}
+	f := inspect.Filter{State: admin.Unpublished, EventType: string(t)}
 	if name != "" {
 		if s := p.model.subscribers[name]; s == nil || !s.registered {
 			return nil
@@ -132,10 +134,10 @@ func (p *player) withdraw(t eventType, name string) error {
 	if err != nil {
 		return err
 	}
-	taken, err := admin.PartsOfAction(p.ctx, p.db.Pool, done.Action)
+	taken, err := inspect.PartsOfAction(p.ctx, p.db.Pool, done.Action)
 	if err == nil {
 		p.withdrawals = append(p.withdrawals, done.Action)
-	} else if !errors.Is(err, admin.ErrNoAction) {
+	} else if !errors.Is(err, inspect.ErrNoAction) {
 		return refused(err)
 	}
 	deadAfter, err := p.deadLetters()
@@ -219,7 +221,7 @@ func (p *player) giveUp(t eventType) error {
 		return nil
 	}
 	p.noteStop()
-	parts, err := admin.FindUndelivered(p.ctx, p.db.Pool, admin.Filter{State: admin.Unpublished, EventType: string(t)})
+	parts, err := inspect.FindUndelivered(p.ctx, p.db.Pool, inspect.Filter{State: admin.Unpublished, EventType: string(t)})
 	if err != nil {
 		return refused(err)
 	}
@@ -227,14 +229,14 @@ func (p *player) giveUp(t eventType) error {
 	for _, part := range parts {
 		p.events[part.Event].rejected = true
 	}
-	_, err = admin.PassUndelivered(p.ctx, p.db.Pool, parts, byOperator)
+	_, err = actions.PassUndelivered(p.ctx, p.db.Pool, parts, byOperator)
 	return refused(err)
 }
 
 // withdrawnParts returns the parts of all withdrawals, which must have today's names.
 func (p *player) withdrawnParts() (all []admin.Part, err error) {
 	for _, action := range p.withdrawals {
-		parts, err := admin.PartsOfAction(p.ctx, p.db.Pool, action)
+		parts, err := inspect.PartsOfAction(p.ctx, p.db.Pool, action)
 		if err != nil {
 			return nil, refused(err)
 		}
@@ -255,7 +257,7 @@ func (p *player) discard() error {
 	if err != nil {
 		return err
 	}
-	_, err = admin.Discard(p.ctx, p.db.Pool, parts, func(context.Context, pgx.Tx, []int64) error { return nil }, byOperator)
+	_, err = actions.Discard(p.ctx, p.db.Pool, parts, func(context.Context, pgx.Tx, []int64) error { return nil }, byOperator)
 	if err != nil {
 		return refused(err)
 	}
@@ -282,7 +284,7 @@ func (p *player) restore(byID bool) error {
 	p.withdrawals = nil
 	if !byID { // The resend comes first, or it would repeat what the retry has delivered.
 		discarded := slices.DeleteFunc(slices.Clone(parts), func(part admin.Part) bool { return !p.events[part.Event].discarded })
-		done, err := admin.ResendParts(p.ctx, p.db.Pool, discarded, byOperator)
+		done, err := actions.ResendParts(p.ctx, p.db.Pool, discarded, byOperator)
 		if err != nil {
 			return refused(err)
 		}
@@ -321,11 +323,11 @@ func (p *player) restore(byID bool) error {
 
 func (p *player) restoreByID(e *event, name string, w *withdrawal) error {
 	if w.discarded {
-		_, err := admin.Resend(p.ctx, p.db.Pool, []int64{e.id}, p.stored(name), byOperator)
+		_, err := actions.Resend(p.ctx, p.db.Pool, []int64{e.id}, p.stored(name), byOperator)
 		return refused(err)
 	}
-	parts, err := admin.Choose(p.ctx, p.db.Pool, []int64{e.id}, admin.Dead, p.stored(name))
-	if _, isNotDead := errors.AsType[*admin.StateError](err); isNotDead && len(w.callers) > 0 {
+	parts, err := inspect.Choose(p.ctx, p.db.Pool, []int64{e.id}, admin.Dead, p.stored(name))
+	if _, isNotDead := errors.AsType[*inspect.StateError](err); isNotDead && len(w.callers) > 0 {
 		return nil // A late success has cleared the dead letter.
 	}
 	if err != nil {
@@ -335,7 +337,7 @@ func (p *player) restoreByID(e *event, name string, w *withdrawal) error {
 }
 
 func (p *player) retryParts(parts []admin.Part) error {
-	done, err := admin.Retry(p.ctx, p.db.Pool, parts, byOperator)
+	done, err := actions.Retry(p.ctx, p.db.Pool, parts, byOperator)
 	p.follow(done.Action, done.Parts, parts)
 	return refused(err)
 }
@@ -352,7 +354,7 @@ func (p *player) retryAll() error {
 	for _, s := range p.model.all() {
 		for e := range s.withdrawn {
 			if slices.Contains(parts, admin.Part{Event: e.id, Subscriber: p.stored(s.name)}) {
-				return fmt.Errorf("%w: admin.Find selects %s for %s", errWithdrawn, e, s.name)
+				return fmt.Errorf("%w: inspect.Find selects %s for %s", errWithdrawn, e, s.name)
 			}
 		}
 	}
@@ -372,18 +374,18 @@ func (p *player) sendAgain(name string, t eventType) error {
 		}
 	}
 	if t == "" {
-		done, err := admin.Replay(p.ctx, p.db.Pool, p.stored(name), admin.ReplayOptions{Since: time.Unix(0, 0)})
+		done, err := actions.Replay(p.ctx, p.db.Pool, p.stored(name), actions.ReplayOptions{Since: time.Unix(0, 0)})
 		if done.Events > 0 {
 			s.outdate(earlier)
 			p.model.queueAroundWithdrawn(s)
 		}
 		return refused(err)
 	}
-	ids, err := admin.FindHandled(p.ctx, p.db.Pool, admin.Filter{EventType: string(t), Subscriber: p.stored(name)})
+	ids, err := actions.FindHandled(p.ctx, p.db.Pool, inspect.Filter{EventType: string(t), Subscriber: p.stored(name)})
 	if err != nil {
 		return refused(err)
 	}
-	done, err := admin.Resend(p.ctx, p.db.Pool, ids, p.stored(name), byOperator)
+	done, err := actions.Resend(p.ctx, p.db.Pool, ids, p.stored(name), byOperator)
 	if done.Parts > 0 {
 		s.outdate(earlier)
 	}
@@ -400,7 +402,7 @@ func (p *player) endReplays() error {
 		if !s.registered {
 			continue
 		}
-		selected, _, err := p.stop(admin.Filter{State: admin.InReplay, Subscriber: p.stored(s.name)})
+		selected, _, err := p.stop(inspect.Filter{State: admin.InReplay, Subscriber: p.stored(s.name)})
 		if err != nil {
 			return err
 		}

@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
-var byOperator = admin.Order{By: "operator"}
+var byOperator = actions.Order{By: "operator"}
 
 func refused(err error) error {
 	if err == nil {
@@ -38,12 +40,12 @@ func (p *player) retryRejected() error {
 	if p.hasFrozenTransaction() || !slices.ContainsFunc(p.model.events, isDue) {
 		return nil
 	}
-	parts, err := admin.Find(p.ctx, p.db.Pool, admin.Filter{State: admin.Dead})
+	parts, err := inspect.Find(p.ctx, p.db.Pool, inspect.Filter{State: admin.Dead})
 	if err != nil {
 		return refused(err)
 	}
 	parts = slices.DeleteFunc(parts, func(part admin.Part) bool { return !isDue(p.events[part.Event]) })
-	_, err = admin.Retry(p.ctx, p.db.Pool, parts, byOperator)
+	_, err = actions.Retry(p.ctx, p.db.Pool, parts, byOperator)
 	return refused(err)
 }
 
@@ -53,7 +55,7 @@ func (p *player) pause(name string) error {
 		return nil
 	}
 	s.paused = true
-	_, err := admin.Pause(p.ctx, p.db.Pool, p.stored(name), byOperator)
+	_, err := actions.Pause(p.ctx, p.db.Pool, p.stored(name), byOperator)
 	return refused(err)
 }
 
@@ -68,7 +70,7 @@ func (p *player) resume() error {
 		}
 		s.paused = false
 		s.halted = false
-		err = admin.Resume(p.ctx, p.db.Pool, p.stored(s.name), byOperator)
+		err = actions.Resume(p.ctx, p.db.Pool, p.stored(s.name), byOperator)
 		if err != nil {
 			return refused(err)
 		}
@@ -82,8 +84,8 @@ func (p *player) rename(name, newName string) (err error) {
 		return nil
 	}
 	await(func() bool { // The server releases the locks of a closed session a moment later.
-		err = admin.Rename(p.ctx, p.db.Pool, p.stored(name), p.stored(newName))
-		return !errors.Is(err, admin.ErrSubscriberInUse)
+		err = actions.Rename(p.ctx, p.db.Pool, p.stored(name), p.stored(newName))
+		return !errors.Is(err, actions.ErrSubscriberInUse)
 	})
 	if err != nil {
 		return refused(err)
@@ -101,7 +103,7 @@ func (p *player) forgetStandby() error {
 		return nil
 	}
 	p.model.forgetStandby()
-	_, err := admin.ForgetAwaited(p.ctx, p.db.Pool, p.config.Group, "", nil)
+	_, err := actions.ForgetAwaited(p.ctx, p.db.Pool, p.config.Group, "", nil)
 	return refused(err)
 }
 

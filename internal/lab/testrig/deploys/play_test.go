@@ -154,7 +154,7 @@ func (p *player) do(s step) error {
 		return p.act(s)
 	case settle:
 		return p.settle()
-	case inspect:
+	case examine:
 		return p.inspect()
 	case pass:
 		return p.pass()

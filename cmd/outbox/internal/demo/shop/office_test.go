@@ -11,6 +11,8 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
 // A console user retries failures, replays events, and leaves the demo's own subscriber paused. The
@@ -50,17 +52,17 @@ func TestVisitorOfTheConsole(t *testing.T) {
 	waitFor("count(DISTINCT subscriber) = 3 " + earlyFailures + " AND retry_count >= 2")
 	waitFor("count(*) = 3 FROM events.outbox_scheduled")
 	for _, state := range []admin.State{admin.Retrying, admin.Dead} {
-		parts, err := admin.Find(ctx, db.Pool, admin.Filter{State: state})
+		parts, err := inspect.Find(ctx, db.Pool, inspect.Filter{State: state})
 		check(err)
-		_, err = admin.Retry(ctx, db.Pool, parts, admin.Order{})
+		_, err = actions.Retry(ctx, db.Pool, parts, actions.Order{})
 		check(err)
 	}
 	waitFor("EXISTS (SELECT FROM events.outbox_bit('demo', 1))")
-	_, err := admin.Replay(ctx, db.Pool, "demo", admin.ReplayOptions{})
+	_, err := actions.Replay(ctx, db.Pool, "demo", actions.ReplayOptions{})
 	check(err)
 	waitFor("count(*) = 0 " + earlyFailures)
 
-	_, err = admin.Pause(ctx, db.Pool, "demo", admin.Order{})
+	_, err = actions.Pause(ctx, db.Pool, "demo", actions.Order{})
 	check(err)
 	waitFor("count(*) > 5 FROM events.outbox o WHERE NOT EXISTS (SELECT FROM events.outbox_bit('demo', o.id))")
 	stop()

@@ -1,0 +1,205 @@
+package actions
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/transaction"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/once"
+)
+
+// Retried is the result of [Retry].
+type Retried struct {
+	// Action is the id to pass to [inspect.Follow].
+	Action uuid.UUID
+	// Parts counts the deliveries that will be attempted again.
+	Parts int
+	// Unclaimed counts the events that were not retried, because their type has no subscriber. A
+	// worker that subscribes to the type delivers them when it becomes active.
+	Unclaimed int
+	// Overtaken holds the events that will arrive out of order. It maps an event's id to the number
+	// of later events of the same aggregate that the subscriber has already received. Only the next
+	// [LookAhead] events are examined.
+	Overtaken map[int64]int64
+	// Waiting holds the events that are still blocked by an earlier event of their aggregate. It
+	// maps an event's id to the id of the blocking event.
+	Waiting map[int64]int64
+	// Unserved counts those of Parts whose subscriber is missing, or has dropped the event's type.
+	// They wait for a version that has the subscription.
+	Unserved int
+}
+
+// LookAhead is how many later events of an aggregate are examined for [Retried].Overtaken.
+const LookAhead = 100
+
+// Retry makes dead letters and retrying deliveries due immediately, in id order within each
+// aggregate, and skips deliveries in any other state. Each [states.Part] identifies one delivery:
+// use [inspect.Find] or [inspect.Choose] to get them. The workers deliver asynchronously, and
+// [inspect.Follow] reports the progress. A retry does not end a [status.ReceiverPause].
+//
+// A dead letter gets one attempt, and is dead again if that fails. Meanwhile it blocks the later
+// events of its aggregate.
+//
+// Retry commits in batches. Even after an error, the result counts the batches that were committed.
+func Retry(ctx context.Context, db transaction.DB, parts []states.Part, o Order) (done Retried, err error) {
+	defer errtext.Wrap(&err, "retry")
+	done = Retried{
+		Action:    once.ActionID(ctx),
+		Overtaken: make(map[int64]int64),
+		Waiting:   make(map[int64]int64),
+	}
+	batches, err := batchesByAggregate(ctx, db, parts)
+	if err != nil {
+		return done, err
+	}
+	for _, p := range batches {
+		var batch retryResult
+		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
+			batch, err = retryBatch(ctx, q, p)
+			if err != nil || len(batch.parts) == 0 {
+				return err
+			}
+			return o.record(ctx, q, done.Action, inspect.VerbRetry, batch.parts)
+		})
+		if err != nil {
+			return done, err
+		}
+		done.add(batch)
+	}
+	return done, nil
+}
+
+// retryResult is the result of retrying one batch.
+type retryResult struct {
+	parts     []states.Part // the retried deliveries, for the audit record
+	count     int           // like len(parts), but a failure in events.outbox counts only once
+	unclaimed int           // failures in events.outbox whose event type has no subscriber
+	unserved  int64
+	owed      []eventsdb.RedriveOwedRow
+	overtaken []eventsdb.OvertakersRow
+	waiting   []eventsdb.HeldBackRow
+}
+
+// retryBatch makes the failed deliveries in p due. A failure is stored either in events.outbox, for
+// the whole event, or in events.outbox_owed, for one subscriber.
+func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryResult, err error) {
+	// Lock rows in events.outbox before those in events.outbox_owed, as workers do.
+	failed, err := lockFailed(ctx, q, p, false)
+	if err != nil {
+		return r, err
+	}
+	err = q.LockParts(ctx, eventsdb.LockPartsParams(p))
+	if err != nil {
+		return r, err
+	}
+
+	r.owed, err = q.RedriveOwed(ctx, p)
+	if err != nil {
+		return r, err
+	}
+	r.count = len(failed)
+	failed, r.parts, r.unclaimed, err = handOverFailures(ctx, q, failed)
+	if err != nil {
+		return r, err
+	}
+	r.count -= r.unclaimed
+	if err := q.RedriveBatch(ctx, failed); err != nil {
+		return r, err
+	}
+	for _, id := range failed {
+		r.parts = append(r.parts, states.Part{Event: id})
+	}
+
+	// Find out which of the retried events are blocked, or will arrive out of order.
+	if err := q.TuneLookups(ctx); err != nil {
+		return r, err
+	}
+	r.waiting, err = q.HeldBack(ctx, failed)
+	if err != nil {
+		return r, err
+	}
+	for _, o := range r.owed {
+		if o.Subscriber != "" {
+			r.parts = append(r.parts, states.Part{Event: o.OutboxID, Subscriber: o.Subscriber})
+			r.count++
+		}
+	}
+	due := batchOf(r.parts)
+	r.unserved, err = q.CountUnserved(ctx, eventsdb.CountUnservedParams(due))
+	if err != nil {
+		return r, err
+	}
+	heldOwed, err := q.HeldBackOwed(ctx, eventsdb.HeldBackOwedParams(due))
+	if err != nil {
+		return r, err
+	}
+	for _, held := range heldOwed {
+		r.waiting = append(r.waiting, eventsdb.HeldBackRow(held))
+	}
+	r.overtaken, err = q.Overtakers(ctx, eventsdb.OvertakersParams{Ids: due.Ids, Subscribers: due.Subscribers, Bound: LookAhead})
+	if err != nil {
+		return r, err
+	}
+
+	// An event without a subscriber stays as it is, but the log must show the end of its
+	// withdrawal.
+	var unclaimed []states.Part
+	for _, o := range r.owed {
+		if o.Subscriber == "" {
+			unclaimed = append(unclaimed, states.Part{Event: o.OutboxID})
+		}
+	}
+	withdrawn, err := inspect.WithdrawalsAmong(ctx, reasons.NewLog(q), unclaimed)
+	r.parts = append(r.parts, slices.SortedFunc(maps.Keys(withdrawn), states.CompareParts)...)
+	return r, err
+}
+
+// add merges the result of a committed batch into r.
+func (r *Retried) add(batch retryResult) {
+	r.Parts += batch.count
+	r.Unclaimed += batch.unclaimed
+	r.Unserved += int(batch.unserved)
+	for _, o := range batch.owed {
+		if o.Subscriber == "" {
+			r.Unclaimed++
+		}
+	}
+	for _, o := range batch.overtaken {
+		r.Overtaken[o.ID] = max(r.Overtaken[o.ID], o.Later)
+	}
+	for _, w := range batch.waiting {
+		r.Waiting[w.ID] = w.BlockedBy
+	}
+}
+
+// lockFailed locks the events that are retrying or dead according to events.outbox, and returns
+// their ids. It considers only the parts in p that name no subscriber. If onlyDead is set, it
+// returns only the ids of dead letters.
+func lockFailed(ctx context.Context, q *eventsdb.Queries, p partBatch, onlyDead bool) (ids []int64, err error) {
+	rows, err := q.LockFailed(ctx, wholeEventIDs(p))
+	for _, r := range rows {
+		if r.Dead || !onlyDead {
+			ids = append(ids, r.ID)
+		}
+	}
+	return ids, err
+}
+
+// wholeEventIDs returns the ids of the parts in p that name no subscriber.
+func wholeEventIDs(p partBatch) (ids []int64) {
+	for i, subscriber := range p.Subscribers {
+		if subscriber == "" {
+			ids = append(ids, p.Ids[i])
+		}
+	}
+	return ids
+}

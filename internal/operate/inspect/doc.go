@@ -1,0 +1,18 @@
+// Package inspect reads events for operators, and changes nothing. Package states derives the
+// events' states, and this package adds their attempts, withdrawals and history.
+//
+// Choose the function by what you have and what you need:
+//
+//   - [List] takes a [Filter], and returns one page of events. [Count] only counts them.
+//   - [Search] is like List, but also tests payloads. It is slower, and works in bounded steps.
+//   - [Read] takes event ids, and returns those events.
+//   - [Show] takes one event id, and returns all details: the payload, the failed attempts, and
+//     each subscriber's outcome. [LookAround] adds the related events.
+//   - [Locate] takes an identifier of unknown kind, and returns the event or aggregate it names.
+//   - [Find] takes a Filter, and returns all matching deliveries, as input for an action.
+//   - [Choose] is like Find, but takes event ids. It fails if an event is in an unexpected state.
+//   - [Follow] takes the id of an [Action], and reports what has happened to its deliveries.
+//
+// Events that are scheduled for later are not in the outbox yet. Read them with [ListScheduled],
+// [PageScheduled] and [ShowScheduled].
+package inspect

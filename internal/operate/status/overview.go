@@ -1,0 +1,237 @@
+package status
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/outbox/outbox/internal/operate/problem"
+	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/transaction"
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/schema"
+)
+
+// Overview reports whether an outbox is healthy, and what to do if it is not. [Look] returns it,
+// and `outbox status` and the console display it.
+type Overview struct {
+	// At is when the overview was taken, by the database's clock.
+	At time.Time
+	// Database is the name of the database.
+	Database string
+	// Standby is true if the server is a PostgreSQL standby, which cannot see the workers.
+	Standby bool
+
+	// SchemaVersion is the database's schema version, and SchemaNeeded is the version that this
+	// build expects.
+	SchemaVersion, SchemaNeeded int
+	// ForeignTool is true if another migration tool owns the schema, and has to upgrade it.
+	ForeignTool bool
+	// Notify is the mode set by `outbox migrate notify`, or "missing" if the notification trigger
+	// does not exist.
+	Notify string
+
+	// Verdict is the overall health of the outbox.
+	Verdict Verdict
+	// Headline states the verdict in a few words, such as "Healthy".
+	Headline string
+	// Summary explains the headline in full sentences.
+	Summary string
+	// Problems lists everything that needs an operator's attention.
+	Problems []Problem
+
+	// Pending and Held count the events in those states. Retrying and Dead count an event once for
+	// each subscriber that failed. [Overview.Number] also reports whether a count is a lower bound.
+	Pending, Held, Retrying, Dead int64
+	// NextRetry is the time of the earliest scheduled retry, or nil if there is none.
+	NextRetry *time.Time
+	// OldestAt is when the oldest undelivered event occurred, excluding dead letters. It is nil if
+	// there is no such event.
+	OldestAt *time.Time
+
+	// Subscribers holds the status of all subscribers, least healthy first.
+	Subscribers []SubscriberStatus
+	// Workers lists the connected workers of all groups.
+	Workers Workers
+	// Rates holds the throughput and latency of the last hour.
+	Rates *Rates
+	// Groups holds the status of each group, sorted by name.
+	Groups []Group
+	// Scheduled counts the events that are scheduled for later.
+	Scheduled Scheduled
+	// Withdrawn counts those of Dead that an operator has withdrawn.
+	Withdrawn int64
+
+	capped map[states.State]bool // the states whose count stopped at the limit
+}
+
+// Number returns the count for state, which is [states.Pending], [states.Held], [states.Retrying],
+// [states.Dead] or [states.InWithdrawal].
+func (o *Overview) Number(state states.State) states.Number {
+	counts := map[states.State]int64{states.Pending: o.Pending, states.Held: o.Held, states.Retrying: o.Retrying, states.Dead: o.Dead, states.InWithdrawal: o.Withdrawn}
+	return states.Number{N: counts[state], AtLeast: o.capped[state]}
+}
+
+// Grouped reports whether the outbox has a named group.
+func (o *Overview) Grouped() bool {
+	return slices.ContainsFunc(o.Groups, func(g Group) bool { return g.Name != "" })
+}
+
+// NobodyDelivers reports whether all groups are down, or there is none.
+func (o *Overview) NobodyDelivers() bool {
+	return !o.Standby && !slices.ContainsFunc(o.Groups, func(g Group) bool { return !g.isDown() })
+}
+
+// Unchecked is a note for operators that lists the problems which an [Overview] cannot detect.
+const Unchecked = "Not checked here: the schema, privileges, bloat, old transactions and replication slots. " +
+	"The command outbox doctor checks those."
+
+// ProblemsAtMost limits how many events [Look] examines for each state and subscriber.
+const ProblemsAtMost = states.Limit
+
+// Verdict rates the health of an outbox, or of one of its groups, subscribers or workers.
+type Verdict string
+
+// The verdicts, from best to worst.
+const (
+	Well Verdict = "well" // Events are delivered normally.
+	Warn Verdict = "warn" // Events are delivered, but something needs attention.
+	Bad  Verdict = "bad"  // No events are delivered.
+)
+
+// Look checks the health of the outbox. It reads a bounded number of events, however large the
+// table is.
+//
+// If a table stays locked against reads for about two seconds, Look returns an error that names the
+// lock's holder. [ProblemOf] turns that error into a [Problem].
+func Look(ctx context.Context, db transaction.DB) (o *Overview, err error) {
+	defer errtext.Wrap(&err, "read the outbox's status")
+	var f *problem.Facts
+	err = transaction.ReadUnlessLocked(ctx, db, func(q *eventsdb.Queries) (err error) {
+		f = problem.NewFacts()
+		o, err = readOverview(ctx, q, f)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	// Look for incidents, such as lock waits, only after the transaction above has ended. Otherwise
+	// a migration could be waiting for that transaction's own locks.
+	f.Incidents, err = o.findIncidents(ctx, transaction.Queries(db), f)
+	if err != nil {
+		return nil, err
+	}
+	o.diagnose(f)
+	return o, nil
+}
+
+// readOverview reads the overview's data and fills in f. It leaves the verdict and the problems to
+// [Overview.diagnose].
+func readOverview(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (*Overview, error) {
+	r, err := states.ReadRoster(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	server, err := q.ServerState(ctx)
+	if err != nil {
+		return nil, err
+	}
+	o := &Overview{At: server.Now.Time.UTC(), SchemaNeeded: schema.Latest}
+
+	database, err := q.SchemaThere(ctx)
+	if err != nil {
+		return nil, err
+	}
+	installed, err := schema.ReadInstalled(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	o.Database = database.Database
+	o.Standby = database.InRecovery
+	o.SchemaVersion = int(installed.Version)
+	o.ForeignTool = installed.ForeignTool
+	f.Protection, err = o.readProtection(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+
+	o.Notify, err = q.NotifyMode(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read the notification mode: %w", err)
+	}
+	if o.Notify == "off" {
+		settings, err := q.SchemaFacts(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("read the server's settings: %w", err)
+		}
+		f.TwoPhase = settings.MaxPreparedTransactions > 0
+	}
+
+	o.Groups, o.Workers, err = ReadGroups(ctx, r, o.At)
+	if err != nil {
+		return nil, err
+	}
+	f.Successors, err = readSuccessors(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.addAwaited(ctx, q); err != nil {
+		return nil, err
+	}
+
+	o.Rates, err = readRates(ctx, q, o.At)
+	if err != nil {
+		return nil, err
+	}
+	o.Scheduled, err = CountScheduled(ctx, q, o.At)
+	if err != nil {
+		return nil, err
+	}
+
+	f.Counter, err = r.CountEvents(ctx, o.At, ProblemsAtMost, states.ForStatus)
+	if err != nil {
+		return nil, fmt.Errorf("count events: %w", err)
+	}
+	f.RecordFailures(f.Failures...)
+	if err := readFacts(ctx, q, f); err != nil {
+		return nil, err
+	}
+	o.setCounts(f)
+	if err := o.addSubscribers(ctx, f); err != nil {
+		return nil, err
+	}
+	return o, nil
+}
+
+// setCounts copies the event counts from f to the overview and its groups.
+func (o *Overview) setCounts(f *problem.Facts) {
+	t := &f.Total
+	o.Pending = t.Pending
+	o.Held = t.Held
+	o.Retrying = t.Retrying
+	o.Dead = t.Dead
+	o.Withdrawn = f.WithdrawnOf("")
+	o.NextRetry = t.NextRetry.TimeOrNil()
+	o.OldestAt = t.Oldest.TimeOrNil()
+
+	o.capped = map[states.State]bool{
+		states.Pending:      t.Capped,
+		states.Held:         f.HeldCapped(),
+		states.Retrying:     t.RetryingCapped,
+		states.Dead:         t.DeadCapped,
+		states.InWithdrawal: t.DeadCapped && o.Withdrawn > 0,
+	}
+
+	for i := range o.Groups {
+		g := &o.Groups[i]
+		if t := f.PerGroup[g.Name]; t != nil {
+			g.Lacks = t.Backlog()
+			g.OldestAt = t.Oldest.TimeOrNil()
+			g.Dead = states.Number{N: t.Dead, AtLeast: t.DeadCapped}
+			g.hasUnpublished = t.BlocksPublishedAt
+		}
+	}
+}
