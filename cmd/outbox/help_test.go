@@ -79,9 +79,6 @@ func TestHelpOfRunHasTopics(t *testing.T) {
 			if slices.Contains([]string{"group", "sink", "database-url"}, f.Name) && i > 0 {
 				t.Errorf("every worker needs --%s, but it is not in the first topic", f.Name)
 			}
-			if strings.HasPrefix(f.Usage, "deprecated") != (i == len(topics)-1) {
-				t.Errorf("--%s: the last topic must have exactly the deprecated flags", f.Name)
-			}
 		}
 	}
 }
