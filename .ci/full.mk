@@ -25,7 +25,7 @@ SINKS    = ./sink/... ./inbox
 LIBRARIES = $(shell bash -c '. tools/modules.sh && libraries')
 # These packages start no goroutines of the product, or are test tools.
 SEQUENTIAL = $(SCHEMA) ./admin ./audit ./catalogue ./console/browsertest ./examples/adopting \
-	./internal/operate/actions ./internal/operate/inspect ./internal/operate/problem ./internal/operate/status \
+	./internal/operate/actions ./internal/operate/inspect ./internal/operate/status \
 	./internal/lab/measure ./internal/tempdb/... ./internal/lab/testrig/... ./tools/...
 
 full/engine:

@@ -33,7 +33,7 @@ func TestAdviceMarksOnlyOurCommands(t *testing.T) {
 func TestAdviceKnowsEachCommand(t *testing.T) {
 	command := regexp.MustCompile("`(outbox |--)[^`\n]+`")
 	for _, pattern := range []string{
-		"*.go", "../internal/operate/problem/*.go", "../internal/pg/incident/*.go",
+		"*.go", "../internal/operate/status/*.go", "../internal/pg/incident/*.go",
 		"../internal/lib/words/advice.go", "../internal/pg/schema/endpoint.go",
 	} {
 		files, err := filepath.Glob(pattern)

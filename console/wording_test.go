@@ -30,7 +30,7 @@ var usualTerms = map[string]string{
 // The test reads the source, because the golden file lacks the texts of rare problems and errors.
 func TestTheConsoleUsesTheUsualTerms(t *testing.T) {
 	t.Parallel()
-	for _, pattern := range []string{"templates/*.html", "*.go", "../internal/operate/inspect/filter.go", "../internal/operate/problem/*.go", "../internal/operate/delivery/*.go"} {
+	for _, pattern := range []string{"templates/*.html", "*.go", "../internal/operate/inspect/filter.go", "../internal/operate/status/*.go", "../internal/operate/delivery/*.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: no files, error %v", pattern, err)

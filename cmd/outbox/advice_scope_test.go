@@ -183,7 +183,7 @@ func (b *brokenOutbox) queueLock() {
 }
 
 // adviceSources lists the files that write advice.
-var adviceSources = regexp.MustCompile(`^\.\./\.\./(internal/operate/(problem/|status/|inspect/scheduled\.go|actions/(adoption|awaited|cancel))|` +
+var adviceSources = regexp.MustCompile(`^\.\./\.\./(internal/operate/(status/|inspect/scheduled\.go|actions/(adoption|awaited|cancel))|` +
 	`cmd/outbox/internal/(status|doctor)/|internal/pg/incident/|internal/worker/preflight/obstacles|console/overview)`)
 
 // otherCommands matches the SQL, shell commands and console links that can change something.

@@ -4,27 +4,67 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/outbox/outbox/internal/group/presence"
-	"github.com/outbox/outbox/internal/operate/problem"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/schema"
 )
 
+// facts is an overview, together with the raw data from which [facts.diagnose] derives its
+// problems.
+type facts struct {
+	*Overview
+	*states.Counter
+	// failures holds the retrying deliveries that were counted, under the first of each set.
+	failures map[states.Part]failedDelivery
+	// UsedAttempts sums up the attempts of the retrying deliveries, by subscriber.
+	UsedAttempts map[string]int
+	// NewestDead holds the newest dead letters, grouped by subscriber and error.
+	NewestDead []eventsdb.DeadEventsRow
+	// WithdrawnDead holds those of the newest dead letters that an operator has withdrawn.
+	WithdrawnDead []states.Delivery
+	// Replayed names the subscribers that get a replay or resend.
+	Replayed []string
+	// IDs holds the lowest and the highest event id.
+	IDs eventsdb.EventIDRangeRow
+	// Successors lists the pairs of subscribers that look like an undeclared rename.
+	Successors []eventsdb.SuccessorsRow
+	// RowSecurity lists the tables in which row-level security may hide rows from this role or from
+	// a worker.
+	RowSecurity []eventsdb.RowSecurityRow
+
+	// Incidents lists the conditions of the database that hinder workers, such as locks.
+	Incidents []*incident.Incident
+	// TwoPhase is true if notifications are off and the server allows two-phase commit. A prepared
+	// transaction cannot notify, so the setting is probably deliberate.
+	TwoPhase bool
+	// Protection says whether this is production or a copy. It is zero if that is unknown.
+	Protection schema.Protection
+}
+
+// newFacts returns empty facts that are ready for [facts.recordFailures].
+func newFacts() *facts {
+	return &facts{
+		Overview:     &Overview{},
+		failures:     make(map[states.Part]failedDelivery),
+		UsedAttempts: make(map[string]int),
+	}
+}
+
 // findIncidents returns the conditions of the database that hinder the workers, such as locks,
 // read-only defaults and exhausted connection limits.
-func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) ([]*incident.Incident, error) {
-	if o.Standby {
+func (f *facts) findIncidents(ctx context.Context, q *eventsdb.Queries) ([]*incident.Incident, error) {
+	if f.Standby {
 		// Incidents must be diagnosed and fixed on the primary.
 		return nil, nil
 	}
 
 	// A worker with several subscribers skips a locked event without reporting an error, and sets
 	// its published_at later. So a delayed published_at also suggests a row lock.
-	workers := incident.Workers{LockedEvent: f.Unstamped.LongestDue.Age(o.At) > problem.NoticeableDelay}
-	for _, w := range o.Workers.Owners {
+	workers := incident.Workers{LockedEvent: f.Unstamped.LongestDue.Age(f.At) > noticeableDelay}
+	for _, w := range f.Workers.Owners {
 		if !slices.Contains(workers.Roles, w.User) {
 			workers.Roles = append(workers.Roles, w.User)
 		}
@@ -35,13 +75,13 @@ func (o *Overview) findIncidents(ctx context.Context, q *eventsdb.Queries, f *pr
 }
 
 // readFacts loads the facts that counting the backlog does not provide.
-func readFacts(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (err error) {
+func readFacts(ctx context.Context, q *eventsdb.Queries, f *facts) (err error) {
 	if f.Total.Dead > 0 {
-		f.Dead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
+		f.NewestDead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
 		if err != nil {
 			return fmt.Errorf("read the dead letters: %w", err)
 		}
-		f.Withdrawn, err = f.NewestWithdrawn(ctx, ProblemsAtMost+1)
+		f.WithdrawnDead, err = f.NewestWithdrawn(ctx, ProblemsAtMost+1)
 		if err != nil {
 			return fmt.Errorf("find the withdrawn events: %w", err)
 		}
@@ -80,118 +120,10 @@ func readSuccessors(ctx context.Context, q *eventsdb.Queries) ([]eventsdb.Succes
 	return q.Successors(ctx)
 }
 
-// diagnose completes f from the overview, and sets the problems, verdict, headline and summary that
-// follow from it.
-func (o *Overview) diagnose(f *problem.Facts) {
-	for i := range o.Groups {
-		g := &o.Groups[i]
-		g.writesBlocked = f.AllStopped()
-		g.workersUnknown = o.Standby
-		f.Groups = append(f.Groups, groupFacts(g))
+// statusOf returns the status of the named subscriber, or nil if there is none.
+func (f *facts) statusOf(name string) *SubscriberStatus {
+	if i := slices.IndexFunc(f.Subscribers, func(s SubscriberStatus) bool { return s.Name == name }); i >= 0 {
+		return &f.Subscribers[i]
 	}
-	f.At = o.At
-	f.Standby = o.Standby
-	f.SchemaVersion = o.SchemaVersion
-	f.Notify = o.Notify
-	f.Grouped = o.Grouped()
-	f.NobodyDelivers = o.NobodyDelivers()
-	f.Subscribers = convertAll(o.Subscribers, subscriberFacts)
-	f.Owners = convertAll(o.Workers.Owners, Owner.facts)
-	f.BlockedBy = blockerFacts(o.Workers.BlockedBy)
-	f.HasStandby = len(o.Workers.StandingBy) > 0
-	f.LastActiveAt = o.Rates.LastAt
-	f.PublishedRate = o.Rates.Published.Now()
-	f.Overdue = o.Scheduled.Overdue
-	f.FirstDue = o.Scheduled.FirstDue
-	f.ScheduledError = o.Scheduled.sampleError
-	f.TimeLeft = func(subscriber string, retryCount int) (time.Duration, bool) {
-		return o.Rates.scheduleOf(subscriber).TimeLeft(retryCount)
-	}
-
-	report := f.Diagnose()
-	o.Verdict = Verdict(report.Verdict)
-	o.Headline = report.Headline
-	o.Summary = report.Summary
-	o.Problems = convertAll(report.Problems, problemOf)
-}
-
-func groupFacts(g *Group) problem.Group {
-	facts := problem.Group{
-		Name:             g.Name,
-		Owners:           convertAll(g.Owners, Owner.facts),
-		StandingBy:       convertAll(g.StandingBy, Session.facts),
-		Differing:        convertAll(g.Differing, Session.facts),
-		BlockedBy:        blockerFacts(g.BlockedBy),
-		Partitions:       g.Partitions(),
-		Subscribers:      convertAll(g.Subscribers, subscriberFacts),
-		Awaited:          convertAll(g.Awaited, awaitedFacts),
-		Lacks:            g.Lacks,
-		Stamps:           g.Stamps,
-		OwnPoller:        g.OwnPoller,
-		BetweenRuns:      g.BetweenRuns,
-		LockHolders:      convertAll(g.lockHolders, Session.facts),
-		Down:             g.isDown(),
-		PartlyServed:     g.hasUnservedPartitions(),
-		GatesPublishedAt: g.gatesPublishedAt,
-		LastRun:          g.lastRun,
-	}
-	for i, o := range g.Owners {
-		facts.Owners[i].Subscribers = g.subscribersOf(o.Session)
-	}
-	for i, s := range g.Differing {
-		facts.Differing[i].Subscribers = g.subscribersOf(s)
-	}
-	return facts
-}
-
-func subscriberFacts(s SubscriberStatus) problem.Subscriber {
-	return problem.Subscriber{
-		Name:            s.Name,
-		Group:           s.Group,
-		PausedAt:        s.PausedAt,
-		AwaySince:       s.AwaySince,
-		FailsSince:      s.FailsSince,
-		Reason:          s.Reason,
-		RateLimitStatus: s.RateLimitStatus,
-		Lacks:           s.Lacks,
-		Missing:         s.Missing,
-		Started:         s.Started,
-		Active:          s.isActive(),
-		Throttled:       s.isThrottled(),
-		OwnPoller:       s.ownPoller,
-		Late:            s.late,
-		Pauses:          s.pauses,
-	}
-}
-
-func awaitedFacts(a Awaited) problem.Awaited {
-	return problem.Awaited{Subscriber: a.Subscriber, Types: a.Types, Since: a.Since, Events: a.Events, Dropped: a.Dropped}
-}
-
-func (s Session) facts() problem.Worker {
-	return problem.Worker{PID: s.PID, User: s.User, Application: s.Application, Report: s.report}
-}
-
-func (o Owner) facts() problem.Worker {
-	w := o.Session.facts()
-	w.Partitions = o.Partitions
-	w.Silent = o.Silent
-	w.Frozen = o.Silent > SilentAfter
-	w.Hidden = o.mayHangUnseen()
-	return w
-}
-
-func blockerFacts(s *Session) *problem.Worker {
-	if s == nil {
-		return nil
-	}
-	return new(s.facts())
-}
-
-// convertAll converts each element of list. It returns nil for an empty list.
-func convertAll[From, To any](list []From, convert func(From) To) (converted []To) {
-	for _, element := range list {
-		converted = append(converted, convert(element))
-	}
-	return converted
+	return nil
 }

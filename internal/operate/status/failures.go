@@ -10,7 +10,6 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/inspect"
-	"github.com/outbox/outbox/internal/operate/problem"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -73,7 +72,7 @@ func (s *SubscriberStatus) Failures(state states.State) states.Number {
 // errorClassifier groups failed deliveries into classes.
 type errorClassifier struct {
 	classes []ErrorClass
-	// byPattern maps the result of problem.ErrorPattern to an index in classes.
+	// byPattern maps the result of errorPattern to an index in classes.
 	byPattern map[string]int
 	// byText caches the index for each error text, so that a repeated error skips the regular
 	// expressions.
@@ -100,7 +99,7 @@ func (c *errorClassifier) add(e states.Event) {
 
 // classOf returns the index of the class for an error text, and creates the class if needed.
 func (c *errorClassifier) classOf(text string) int {
-	pattern := problem.ErrorPattern(text)
+	pattern := errorPattern(text)
 	if _, seen := c.byPattern[pattern]; !seen {
 		sum := sha256.Sum256([]byte(pattern))
 		c.byPattern[pattern] = len(c.classes)

@@ -92,9 +92,9 @@ func (g *Group) State() (string, Verdict) {
 		return "down", Bad
 	case g.writesBlocked:
 		return "blocked", Bad
-	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.Silent > SilentAfter }):
+	case slices.ContainsFunc(g.Owners, Owner.isFrozen):
 		return "a worker is silent", Bad
-	case slices.ContainsFunc(g.Owners, func(o Owner) bool { return o.facts().IsHalted() }):
+	case slices.ContainsFunc(g.Owners, Owner.isHalted):
 		return "a worker fails", Bad
 	case slices.ContainsFunc(g.Subscribers, func(s SubscriberStatus) bool { return s.Started != nil }):
 		return "starting", Warn
@@ -138,4 +138,12 @@ func (g *Group) HoldsBack() []string {
 		return []string{"archive"}
 	}
 	return []string{}
+}
+
+// displayName returns the group's name for use in a sentence.
+func (g *Group) displayName() string {
+	if g.Name == "" {
+		return "the unnamed group"
+	}
+	return "group " + g.Name
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/internal/operate/problem"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -106,13 +105,12 @@ const (
 //
 // If a table stays locked against reads for about two seconds, Look returns an error that names the
 // lock's holder. [ProblemOf] turns that error into a [Problem].
-func Look(ctx context.Context, db transaction.DB) (o *Overview, err error) {
+func Look(ctx context.Context, db transaction.DB) (_ *Overview, err error) {
 	defer errtext.Wrap(&err, "read the outbox's status")
-	var f *problem.Facts
-	err = transaction.ReadUnlessLocked(ctx, db, func(q *eventsdb.Queries) (err error) {
-		f = problem.NewFacts()
-		o, err = readOverview(ctx, q, f)
-		return err
+	var f *facts
+	err = transaction.ReadUnlessLocked(ctx, db, func(q *eventsdb.Queries) error {
+		f = newFacts()
+		return readOverview(ctx, q, f)
 	})
 	if err != nil {
 		return nil, err
@@ -120,34 +118,36 @@ func Look(ctx context.Context, db transaction.DB) (o *Overview, err error) {
 
 	// Look for incidents, such as lock waits, only after the transaction above has ended. Otherwise
 	// a migration could be waiting for that transaction's own locks.
-	f.Incidents, err = o.findIncidents(ctx, transaction.Queries(db), f)
+	f.Incidents, err = f.findIncidents(ctx, transaction.Queries(db))
 	if err != nil {
 		return nil, err
 	}
-	o.diagnose(f)
-	return o, nil
+	f.diagnose()
+	return f.Overview, nil
 }
 
-// readOverview reads the overview's data and fills in f. It leaves the verdict and the problems to
-// [Overview.diagnose].
-func readOverview(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (*Overview, error) {
+// readOverview fills in f and its overview. It leaves the verdict and the problems to
+// [facts.diagnose].
+func readOverview(ctx context.Context, q *eventsdb.Queries, f *facts) error {
 	r, err := states.ReadRoster(ctx, q)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	server, err := q.ServerState(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	o := &Overview{At: server.Now.Time.UTC(), SchemaNeeded: schema.Latest}
+	o := f.Overview
+	o.At = server.Now.Time.UTC()
+	o.SchemaNeeded = schema.Latest
 
 	database, err := q.SchemaThere(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	installed, err := schema.ReadInstalled(ctx, q)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	o.Database = database.Database
 	o.Standby = database.InRecovery
@@ -155,65 +155,62 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *problem.Facts) (*
 	o.ForeignTool = installed.ForeignTool
 	f.Protection, err = o.readProtection(ctx, q)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	o.Notify, err = q.NotifyMode(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("read the notification mode: %w", err)
+		return fmt.Errorf("read the notification mode: %w", err)
 	}
 	if o.Notify == "off" {
 		settings, err := q.SchemaFacts(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("read the server's settings: %w", err)
+			return fmt.Errorf("read the server's settings: %w", err)
 		}
 		f.TwoPhase = settings.MaxPreparedTransactions > 0
 	}
 
 	o.Groups, o.Workers, err = ReadGroups(ctx, r, o.At)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	f.Successors, err = readSuccessors(ctx, q)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := o.addAwaited(ctx, q); err != nil {
-		return nil, err
+		return err
 	}
 
 	o.Rates, err = readRates(ctx, q, o.At)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	o.Scheduled, err = CountScheduled(ctx, q, o.At)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	f.Counter, err = r.CountEvents(ctx, o.At, ProblemsAtMost, states.ForStatus)
 	if err != nil {
-		return nil, fmt.Errorf("count events: %w", err)
+		return fmt.Errorf("count events: %w", err)
 	}
-	f.RecordFailures(f.Failures...)
+	f.recordFailures(f.Failures...)
 	if err := readFacts(ctx, q, f); err != nil {
-		return nil, err
+		return err
 	}
 	o.setCounts(f)
-	if err := o.addSubscribers(ctx, f); err != nil {
-		return nil, err
-	}
-	return o, nil
+	return o.addSubscribers(ctx, f)
 }
 
 // setCounts copies the event counts from f to the overview and its groups.
-func (o *Overview) setCounts(f *problem.Facts) {
+func (o *Overview) setCounts(f *facts) {
 	t := &f.Total
 	o.Pending = t.Pending
 	o.Held = t.Held
 	o.Retrying = t.Retrying
 	o.Dead = t.Dead
-	o.Withdrawn = f.WithdrawnOf("")
+	o.Withdrawn = f.withdrawnOf("")
 	o.NextRetry = t.NextRetry.TimeOrNil()
 	o.OldestAt = t.Oldest.TimeOrNil()
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/outbox/outbox/internal/operate/inspect"
-	"github.com/outbox/outbox/internal/operate/problem"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/incident"
 )
@@ -50,7 +49,7 @@ type Problem struct {
 	// failures.
 	Exact bool
 
-	_ struct{} // forbids unkeyed literals, which a new field would break
+	deliberate bool // the events wait because of a dropped type or a replay
 }
 
 // Remedy is one way to fix a [Problem].
@@ -113,30 +112,58 @@ func ProblemOf(err error) (p Problem, ok bool) {
 	if !ok {
 		return Problem{}, false
 	}
-	return problemOf(problem.OfIncident(cause)), true
+	return problemOfIncident(cause), true
 }
 
-func problemOf(p problem.Problem) Problem {
-	return Problem{
-		Kind:         ProblemKind(p.Kind),
-		Title:        p.Title,
-		Text:         p.Text,
-		Errors:       convertAll(p.Errors, func(e problem.ErrorCount) ErrorCount { return ErrorCount(e) }),
-		Holds:        p.Holds,
-		HoldsWhat:    p.HoldsWhat,
-		HoldsAtLeast: p.HoldsAtLeast,
-		Events:       p.Events,
-		Event:        p.Event,
-		Subscriber:   p.Subscriber,
-		Group:        p.Group,
-		Exact:        p.Exact,
-		Uncounted:    p.Uncounted,
-		Remedies:     convertAll(p.Remedies, func(r problem.Remedy) Remedy { return Remedy(r) }),
-		Filter: inspect.Filter{
-			State:         p.Filter.State,
-			Subscriber:    p.Filter.Subscriber,
-			EventType:     p.Filter.EventType,
-			ErrorContains: p.Filter.ErrorContains,
-		},
+// isFault reports whether the problem lowers the verdict.
+func (p Problem) isFault() bool { return !p.deliberate }
+
+// mayMissEvents reports whether the problem concerns a subscriber whose events may not be kept.
+func (p Problem) mayMissEvents() bool {
+	leftUnnamedGroup := p.Kind == ProblemMissing && p.Group == ""
+	return p.Kind == ProblemDiffering || leftUnnamedGroup
+}
+
+// setHolds records that the problem blocks n events.
+func (p *Problem) setHolds(n states.Number) {
+	p.Holds = n.N
+	p.HoldsAtLeast = n.AtLeast
+	p.HoldsWhat = "events"
+	if n == (states.Number{N: 1}) {
+		p.HoldsWhat = "event"
 	}
+}
+
+func (p *Problem) laterEventsNoun() string {
+	if p.Holds == 1 && !p.HoldsAtLeast {
+		return "later event"
+	}
+	return "later events"
+}
+
+// subscriberProblem returns a problem that blocks all events of the subscriber s. It prefixes title
+// with the subscriber's name.
+func (f *facts) subscriberProblem(s *SubscriberStatus, kind ProblemKind, title, text string, remedies ...Remedy) Problem {
+	p := Problem{
+		Kind:       kind,
+		Subscriber: s.Name,
+		Group:      s.Group,
+		Title:      s.Name + " " + title,
+		Text:       text,
+		Remedies:   remedies,
+		Filter:     inspect.Filter{State: states.Unpublished},
+	}
+	if !f.IsOnlySubscriber(s.Name) {
+		p.Filter.Subscriber = s.Name
+	}
+	if kind == ProblemSlow {
+		p.Events = f.PerSubscriber[s.Name].Pending
+	}
+	p.setHolds(s.Lacks)
+	return p
+}
+
+// thenCheck returns a remedy for a manual action. Its command only verifies the result.
+func thenCheck(action string) Remedy {
+	return Remedy{action + ". Then check", "outbox status"}
 }

@@ -1,146 +1,123 @@
-package status_test
+package status
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/lab/testrig/fixture"
-	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/inspect"
-	"github.com/outbox/outbox/internal/operate/states"
-	"github.com/outbox/outbox/internal/operate/status"
 )
 
-// addFailure inserts an event of a new aggregate that has failed for subscriber. If subscriber is
-// empty, the failure is stored in events.outbox instead of events.outbox_owed.
-func addFailure(t *testing.T, db *pgtest.DB, subscriber, eventType, lastError, nextRetry string) states.Part {
-	t.Helper()
-	id := fixture.QueryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-		VALUES ('order', gen_random_uuid(), $1, '{}') RETURNING id`, eventType)
-	if subscriber == "" {
-		fixture.Exec(t, db, "UPDATE events.outbox SET retry_count = 1, last_error = $2, next_retry_at = $3::text::timestamptz WHERE id = $1", id, lastError, nextRetry)
-	} else {
-		fixture.AddOwedRow(t, db, id, subscriber, fixture.OwedDead)
-		fixture.Exec(t, db, "UPDATE events.outbox_owed SET last_error = $2, next_retry_at = $3::text::timestamptz WHERE outbox_id = $1", id, lastError, nextRetry)
-	}
-	return states.Part{Event: id, Subscriber: subscriber}
-}
-
-// In each case, the errors tt.first and tt.second are reported as one problem. The problem's filter
-// must either exclude the event that failed with tt.other, or be reported as inexact.
-func TestProblemFilterFindsOnlyItsEvents(t *testing.T) {
+// An exact filter is offered for a retry, so it must select no failure of another problem.
+func TestRetryFilter(t *testing.T) {
 	t.Parallel()
+	const two = "failing failing"
 	long := strings.Repeat("very ", 12)
-	tests := []struct {
-		name, first, second, other string
-		otherType                  string
-		exact                      bool
-	}{
-		{"another error", "smtp is down", "smtp is down", "no address", "Paid", true},
-		{"shared prefix", long + "slow", long + "slow", long + "full", "Paid", true},
-		{"empty prefix", `"ana" is unknown`, `"bo" is unknown`, `"cy" is blocked`, "Paid", true},
-		{"white space", "smtp\n\tis  down", "smtp is down", "no address", "Paid", true},
-		{"control characters", "\x1b[1mrefused\u202e!", "\x1b[1mrefused\u202e!", "no address", "Paid", true},
-		{"broker", "produce to a:9092: too large", "produce to a:9093: too large", "produce to a:9092: denied", "Paid", true},
-		{"status", "500 Oops", "500 Oops", "502 Oops", "Paid", true},
-		{"only the type differs", "timeout", "timeout", "read timeout", "Placed", true},
-		{"part of another error", "timeout", "timeout", "read TIMEOUT", "Paid", false},
-		{"beyond the shown text", "timeout", "timeout", strings.Repeat(long, 10) + "timeout", "Paid", false},
-		{"beyond the searched text", "timeout", "timeout", strings.Repeat(long, 50) + "timeout", "Paid", false},
-		{"no text", "", "", "no address", "Paid", false},
-	}
-	for name, subscriber := range map[string]string{"lone": "", "one of several": "mail"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db := pgtest.Database(t)
-			fixture.AddSubscribers(t, db, "mail")
-			if subscriber != "" {
-				fixture.AddSubscribers(t, db, "crm")
-			}
-			for _, tt := range tests {
-				fixture.Exec(t, db, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
-				want := []states.Part{
-					addFailure(t, db, subscriber, "Paid", tt.first, "tomorrow"),
-					addFailure(t, db, subscriber, "Paid", tt.second, "tomorrow"),
-				}
-				other := addFailure(t, db, subscriber, tt.otherType, tt.other, "tomorrow")
-				addFailure(t, db, subscriber, "Paid", tt.first, "infinity")
-				addFailure(t, db, "crm", "Paid", tt.first, "tomorrow")
-				if !tt.exact {
-					want = append(want, other)
-				}
-				p := fixture.ReadOverview(t, db).Problems[0]
-				got := fixture.FindParts(t, db.Pool, p.Filter)
-				if p.Events != 2 || p.Exact != tt.exact || !slices.Equal(got, want) {
-					t.Errorf("%s: found %v, want %v, for %+v", tt.name, got, want, p)
-				}
-			}
-		})
-	}
+	timeouts := fails(2, "timeout")
+	examples{
+		"it names the subscriber and the error": {
+			given{timeouts}, "failing", says{"[filter retrying subscriber=shop/mail error=timeout][exact]", "!No filter"},
+		},
+		"the outbox's only subscriber is left out": {
+			given{unnamedGroup, timeouts}, "failing", says{"[filter retrying error=timeout][exact]"},
+		},
+		"the only subscriber is named beside a failure that is not its own": {
+			given{unnamedGroup, timeouts, fails(1, "timeout", inEventRow(""))},
+			two,
+			says{"subscriber=mail error=timeout][exact]"},
+		},
+		"without a subscriber, it must differ from the failures of all": {
+			given{fails(2, "timeout", inEventRow("")), fails(1, "timeout")},
+			two,
+			says{"[filter retrying error=timeout][2×"},
+		},
+		"a failure that the subscriber shares with another would match too": {
+			given{unnamedGroup, subscriber("crm"), timeouts, fails(1, "timeout", inEventRow("mail", "crm"))},
+			two,
+			says{"![exact]"},
+		},
+		"it quotes the longest piece between the values": {
+			given{fails(2, `user "ana": mailbox is full, 7 left`)}, "failing", says{"error=mailbox is full][exact]"},
+		},
+		"it keeps a leading status": {
+			given{fails(2, "500 Oops"), fails(1, "502 Oops")}, two, says{"error=500 Oops][exact]"},
+		},
+		"it leaves a broker's address out": {
+			given{fails(2, "produce to kafka:9092: full")}, "failing", says{"error=full][exact]"},
+		},
+		"it quotes only what all errors have": {
+			given{fails(1, "mail is down 1 again"), fails(1, "mail is\ndown 2 again")},
+			"failing",
+			says{"error=again][exact]"},
+		},
+		"a long phrase is cut at a space within 40 characters": {
+			given{fails(2, "the mailbox of this customer is temporarily full")},
+			"failing",
+			says{"error=the mailbox of this customer is]"},
+		},
+		"a long word is cut at 40 characters": {
+			given{fails(2, strings.Repeat("ü", 39)+"xy")}, "failing", says{"üx][exact]"},
+		},
+		"a phrase stays whole if only its end differs": {
+			given{fails(2, long+"slow"), fails(1, long+"full")}, two, says{"very slow][exact]"},
+		},
+		"the type is added if the error is part of another": {
+			given{timeouts, fails(1, "read timeout", ofType("Sent"))}, two, says{"type=Paid error=timeout][exact]"},
+		},
+		"a type that only some events have is not added": {
+			given{timeouts, fails(1, "timeout", ofType("Due")), fails(1, "read timeout", ofType("Sent"))},
+			two,
+			says{"!type="},
+		},
+		"an unprintable type is not added": {
+			given{fails(2, "timeout", ofType("Paid\x1b")), fails(1, "read timeout")}, two, says{"!type="},
+		},
+		"without a difference other than case, it only serves to list": {
+			given{timeouts, fails(1, "read TIMEOUT")},
+			two,
+			says{"mail error=timeout][2×", "No filter selects only these events"},
+		},
+		"a single event needs no filter": {
+			given{fails(1, "timeout"), fails(1, "read timeout")}, two, says{"!No filter"},
+		},
+		"another error is searched beyond its shown part": {
+			given{timeouts, fails(1, strings.Repeat(long, 10)+"timeout")}, two, says{"No filter"},
+		},
+		"an error that is too long to search may match": {
+			given{timeouts, fails(1, strings.Repeat("x", 2049))}, two, says{"No filter"},
+		},
+		"the longest error that a worker stores is searched whole": {
+			given{timeouts, fails(1, strings.Repeat("x", 2048))}, two, says{"error=timeout][exact]"},
+		},
+		"errors without a phrase need none if no others exist": {
+			given{fails(2, "7")}, "failing", says{"[filter retrying subscriber=shop/mail][exact]"},
+		},
+		"failures that were not counted could have any error": {
+			given{fails(2, "7"), failuresCapped}, "failing", says{"![exact]"},
+		},
+	}.check(t)
 }
 
-func TestRareFailuresHaveNoExactFilter(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	for _, text := range []string{"one", "two", "three", "four", "five", "six"} {
-		addFailure(t, db, "", "Paid", text, "tomorrow")
+// A phrase must stay the same when the CLI sanitises it for a terminal, and when the console trims
+// it as a parameter.
+func FuzzPhrases(f *testing.F) {
+	for _, seed := range []string{
+		"", "503 it's down", "a\x00b\xff   c\u00a0d", strings.Repeat("주문 ", 40), "kafka: produce to a:1: full",
+	} {
+		f.Add(seed)
 	}
-	p := fixture.ReadOverview(t, db).Problems[4]
-	if p.Title != "2 events are retrying for other reasons" || p.Exact {
-		t.Errorf("unexpected problem: %+v", p)
-	}
-}
-
-// A failure is stored in events.outbox if it predates the adoption of the table by Outbox, or
-// happened while there was only one subscriber. Such a failure must count only for the subscribers
-// that want the event and have not handled it.
-func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
-	t.Parallel()
-	for _, names := range [][]string{{"analytics"}, {"analytics", "crm", "mail", "ship/label"}} {
-		db := pgtest.Database(t)
-		fixture.AddSubscribers(t, db, names...)
-		fixture.Exec(t, db, "UPDATE events.outbox_subscriber SET patterns = '{License%}' WHERE name = 'analytics'")
-		for _, eventType := range []string{"Paid", "Paid", "LicenseIssued"} {
-			addFailure(t, db, "", eventType, "declined", "infinity")
-			addFailure(t, db, "", eventType, "timeout", "tomorrow")
-		}
-		fixture.Exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-			SELECT aggregate_type, aggregate_id, event_type, payload FROM events.outbox`)
-		if slices.Contains(names, "crm") {
-			fixture.SetBits(t, db, "crm", "id <= 2")
-		}
-		listed := func(subscriber string, state states.State) int64 {
-			return int64(len(fixture.FindParts(t, db.Pool, inspect.Filter{State: state, Subscriber: subscriber})))
-		}
-
-		o := fixture.ReadOverview(t, db)
-		for _, s := range o.Subscribers {
-			retrying := listed(s.Name, states.Retrying)
-			got := []int64{s.Dead, s.Failing, s.Lacks.N}
-			want := []int64{listed(s.Name, states.Dead), retrying, retrying + listed(s.Name, states.Held) + listed(s.Name, states.Pending)}
-			if !slices.Equal(got, want) || s.Name == "analytics" && s.Dead != 1 {
-				t.Errorf("%s of %v: status counts %v, the lists have %v", s.Name, names, got, want)
+	f.Fuzz(func(t *testing.T, lastError string) {
+		for _, phrase := range phrases(lastError) {
+			err := inspect.Filter{ErrorContains: phrase}.Validate()
+			if err != nil {
+				t.Errorf("a filter refuses the phrase %q: %v", phrase, err)
+			}
+			if phrase == "" {
+				t.Error("got an empty phrase, which would match every error")
+			}
+			if got := strings.TrimSpace(words.Clean(phrase)); got != phrase {
+				t.Errorf("the phrase arrives as %q, want %q", got, phrase)
 			}
 		}
-		for _, p := range o.Problems {
-			if p.Kind == status.ProblemFailing && p.Events > listed(p.Subscriber, states.Retrying) {
-				t.Errorf("%v: the list has fewer events than %+v", names, p)
-			}
-		}
-		unnamed, err := fixture.CountBacklog(t, db, "")
-		if err != nil || unnamed.Dead != 3 {
-			t.Fatalf("got %+v, error %v", unnamed, err)
-		}
-		ship, err := fixture.CountBacklog(t, db, "ship")
-		counted := slices.Concat(unnamed.Subscribers, ship.Subscribers)
-		if err != nil || len(counted) != len(names) {
-			t.Fatalf("got %+v, error %v", counted, err)
-		}
-		for _, s := range counted {
-			if want := listed(s.Subscriber, states.Dead); s.Dead != want {
-				t.Errorf("%s of %v: the metrics count %d dead letters, the list has %d", s.Subscriber, names, s.Dead, want)
-			}
-		}
-	}
+	})
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/inspect"
-	"github.com/outbox/outbox/internal/operate/problem"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -31,7 +30,7 @@ type ReceiverPause struct {
 	group      string
 	byOperator bool // an operator has paused the subscriber too
 	workers    int  // the number of active workers in the group
-	pauses     []problem.WorkerPause
+	pauses     []workerPause
 }
 
 // Explanation tells an operator how long the subscriber's events wait.
@@ -55,7 +54,7 @@ func (p ReceiverPause) Remedy() Remedy {
 			Command: "outbox resume " + words.ShellArgument(p.Subscriber),
 		}
 	}
-	return Remedy(problem.EndPause(p.Subscriber))
+	return endPause(p.Subscriber)
 }
 
 // FindReceiverPauses returns the pauses that would delay the deliveries in parts, sorted by
@@ -120,7 +119,7 @@ func readReceiverPauses(ctx context.Context, q *eventsdb.Queries) (all []Receive
 		for _, g := range groups {
 			p := ReceiverPause{Subscriber: s.Name, group: g.Name, byOperator: s.PausedAt.Valid, workers: len(g.Owners)}
 			// This machine's clock may be wrong, and a worker withdraws a pause at its end anyway.
-			p.pauses = problem.PausesOf(convertAll(g.Owners, Owner.facts), s.Name, p.byOperator, time.Time{})
+			p.pauses = pausesOf(g.Owners, s.Name, p.byOperator, time.Time{})
 			if len(p.pauses) > 0 {
 				p.Until = p.pauses[0].Until
 				all = append(all, p)
@@ -143,7 +142,7 @@ const (
 func AwaitPauseNoticed(ctx context.Context, db transaction.DB, subscriber string) error {
 	isUnnoticed := func(p ReceiverPause) bool {
 		return p.Subscriber == subscriber && p.byOperator &&
-			slices.ContainsFunc(p.pauses, func(w problem.WorkerPause) bool { return !w.EndsOnResume })
+			slices.ContainsFunc(p.pauses, func(w workerPause) bool { return !w.EndsOnResume })
 	}
 	for range noticeTimeout / noticePollInterval {
 		pauses, err := readReceiverPauses(ctx, transaction.Queries(db))

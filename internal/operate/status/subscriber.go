@@ -9,7 +9,6 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/pgvalue"
-	"github.com/outbox/outbox/internal/operate/problem"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -66,17 +65,17 @@ type SubscriberStatus struct {
 	// ReceiverPausedUntil is the end of a [ReceiverPause], or nil if there is none.
 	ReceiverPausedUntil *time.Time
 
-	pauses []problem.WorkerPause // the pauses that the receiver has requested, the longest first
+	pauses []workerPause // the pauses that the receiver has requested, the longest first
 
-	ownPoller     bool               // a placeholder for the service's pre-Outbox poller; see [groups.OwnPoller]
-	down          bool               // the subscriber's group has no worker
-	betweenRuns   bool               // see [Group].BetweenRuns
-	failing, dead states.Number      // Failing and Dead, with their lower-bound flags
-	late          *problem.LateEvent // nil unless the subscriber lags by more than problem.SlowAfter
+	ownPoller     bool          // a placeholder for the service's pre-Outbox poller; see [groups.OwnPoller]
+	down          bool          // the subscriber's group has no worker
+	betweenRuns   bool          // see [Group].BetweenRuns
+	failing, dead states.Number // Failing and Dead, with their lower-bound flags
+	late          *lateEvent    // nil unless the subscriber lags by more than slowAfter
 }
 
 // addSubscribers fills in the status of each subscriber, both in its group and in o.Subscribers.
-func (o *Overview) addSubscribers(ctx context.Context, f *problem.Facts) error {
+func (o *Overview) addSubscribers(ctx context.Context, f *facts) error {
 	types, err := f.Queries.EventTypes(ctx)
 	if err != nil {
 		return fmt.Errorf("read the event types: %w", err)
@@ -90,7 +89,7 @@ func (o *Overview) addSubscribers(ctx context.Context, f *problem.Facts) error {
 		for _, m := range f.MembersWhere(func(m *states.Member) bool { return m.Registered && m.GroupName == g.Name }) {
 			s := o.subscriberStatus(m, g, f, types)
 			overdue := f.PerSubscriber[m.Name].LongestDue
-			if s.isActive() && overdue.Age(o.At) > problem.SlowAfter {
+			if s.isActive() && overdue.Age(o.At) > slowAfter {
 				s.late = locateLate(g, overdue, partitions[overdue.ID], s.Calls.All.Now() == 0)
 			}
 			g.Subscribers = append(g.Subscribers, s)
@@ -102,7 +101,7 @@ func (o *Overview) addSubscribers(ctx context.Context, f *problem.Facts) error {
 }
 
 // subscriberStatus builds the status of m from the event counts and the rates.
-func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *problem.Facts, types []eventsdb.OutboxType) SubscriberStatus {
+func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *facts, types []eventsdb.OutboxType) SubscriberStatus {
 	t := f.PerSubscriber[m.Name]
 	s := SubscriberStatus{
 		Name:        m.Name,
@@ -120,7 +119,7 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *problem.Facts
 		failing:     states.Number{N: t.Retrying, AtLeast: t.RetryingCapped},
 		dead:        states.Number{N: t.Dead, AtLeast: t.DeadCapped},
 	}
-	s.Withdrawn = f.WithdrawnOf(m.Name)
+	s.Withdrawn = f.withdrawnOf(m.Name)
 	s.Replaying = slices.Contains(f.Replayed, m.Name)
 	s.addLimits(g)
 	s.ownPoller = g.OwnPoller && m.OwnPoller
@@ -155,11 +154,11 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *problem.Facts
 }
 
 // partitionsOfLateEvents returns the partition of each subscriber's late event, by the event's id.
-func (o *Overview) partitionsOfLateEvents(ctx context.Context, f *problem.Facts) (map[int64]int32, error) {
+func (o *Overview) partitionsOfLateEvents(ctx context.Context, f *facts) (map[int64]int32, error) {
 	var ids []int64
 	for _, m := range f.Members {
 		overdue := f.PerSubscriber[m.Name].LongestDue
-		if overdue.Age(o.At) > problem.SlowAfter {
+		if overdue.Age(o.At) > slowAfter {
 			ids = append(ids, overdue.ID)
 		}
 	}
@@ -176,12 +175,12 @@ func (o *Overview) partitionsOfLateEvents(ctx context.Context, f *problem.Facts)
 
 // locateLate finds the worker that holds the partition of a late event. idle is true if no call of
 // the handler has returned in the last minute.
-func locateLate(g *Group, event states.EventTime, partition int32, idle bool) *problem.LateEvent {
-	late := &problem.LateEvent{EventTime: event, Partition: partition, Stuck: idle}
+func locateLate(g *Group, event states.EventTime, partition int32, idle bool) *lateEvent {
+	late := &lateEvent{EventTime: event, Partition: partition, Stuck: idle}
 	holdsPartition := func(o Owner) bool { return o.partitionMask&(1<<late.Partition) != 0 }
 	if i := slices.IndexFunc(g.Owners, holdsPartition); i >= 0 {
-		late.Worker = new(g.Owners[i].facts())
-		justConnected := g.Owners[i].connectedWithin(problem.SlowAfter)
+		late.Worker = new(g.Owners[i])
+		justConnected := g.Owners[i].connectedWithin(slowAfter)
 		late.Stuck = idle && !justConnected
 	}
 	return late
@@ -208,13 +207,13 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 	case s.down && !s.betweenRuns:
 		return "no worker", Bad
 	case s.Started != nil:
-		return "starting, " + problem.Percent(*s.Started), Warn
+		return "starting, " + percent(*s.Started), Warn
 	case s.AwaySince != nil:
 		return "unavailable since " + words.Clock(*s.AwaySince, now), Bad
 	case s.late != nil && s.late.Stuck && !s.late.Explained:
 		return "stuck", Bad
 	case s.isThrottled():
-		return "throttled to " + problem.FormatRate(s.RateLimit) + "/s", Warn
+		return "throttled to " + formatRate(s.RateLimit) + "/s", Warn
 	case s.FailsSince != nil && s.Failing > 0:
 		return "fails since " + words.Minute(*s.FailsSince), Bad
 	case s.Failing > 0:
@@ -242,7 +241,7 @@ func (s *SubscriberStatus) severity() int {
 // addLimits sums up the rate limits that the workers of g report for s.
 func (s *SubscriberStatus) addLimits(g *Group) {
 	for _, w := range g.Owners {
-		limit := w.facts().LimitOf(s.Name)
+		limit := w.limitOf(s.Name)
 		s.RateLimit += limit.Rate
 		s.RateLimitStatus = cmp.Or(s.RateLimitStatus, limit.Status)
 	}
@@ -250,7 +249,7 @@ func (s *SubscriberStatus) addLimits(g *Group) {
 
 // addPauses records the pauses that the workers of g report for s.
 func (s *SubscriberStatus) addPauses(g *Group, now time.Time) {
-	s.pauses = problem.PausesOf(convertAll(g.Owners, Owner.facts), s.Name, s.PausedAt != nil, now)
+	s.pauses = pausesOf(g.Owners, s.Name, s.PausedAt != nil, now)
 	if len(s.pauses) == 0 {
 		return
 	}
@@ -264,3 +263,18 @@ func (s *SubscriberStatus) addPauses(g *Group, now time.Time) {
 func (s *SubscriberStatus) isThrottled() bool {
 	return s.RateLimit > 0 && s.Lacks.N > 0 && s.isActive()
 }
+
+// lateEvent is the event that has been due the longest for an active subscriber.
+type lateEvent struct {
+	states.EventTime
+	Partition int32
+	Worker    *Owner // the worker that holds the partition, or nil
+	Stuck     bool   // no handler call has returned in the last minute
+	Explained bool   // an incident, a worker fault or a rate limit is the known cause
+}
+
+// slowAfter is how long an event may be due before the lag is reported as a problem.
+const slowAfter = time.Minute
+
+// isSuspended reports whether a pause or an open circuit breaker holds up all events of s.
+func (s *SubscriberStatus) isSuspended() bool { return s.PausedAt != nil || s.AwaySince != nil }

@@ -269,6 +269,9 @@ func (h lockHolder) sameProgram(other lockHolder) bool {
 	return h.Destination == other.Destination
 }
 
+// isFrozen reports whether the worker has been silent for longer than a healthy one is.
+func (o Owner) isFrozen() bool { return o.Silent > SilentAfter }
+
 // connectedWithin reports whether the worker is known to have connected less than d ago.
 func (o Owner) connectedWithin(d time.Duration) bool { return o.sessionAge >= 0 && o.sessionAge < d }
 
@@ -310,7 +313,7 @@ func (g *GroupWorkers) addSessionless(reports []presence.Report) {
 			continue
 		}
 		g.Standbys++
-		differs := func(o Owner) bool { return o.facts().HasReport() && o.report.Subscriptions != report.Subscriptions }
+		differs := func(o Owner) bool { return o.hasReport() && o.report.Subscriptions != report.Subscriptions }
 		if slices.ContainsFunc(g.Owners, differs) {
 			g.Differing = append(g.Differing, s)
 		}
@@ -348,10 +351,10 @@ func (g *Group) Replicas() (replicas []Replica) {
 		r := g.replica(o.Session, "ok")
 		r.Partitions = o.Partitions
 		switch {
-		case o.Silent > SilentAfter:
+		case o.isFrozen():
 			r.State = "silent for " + words.Duration(o.Silent)
 			r.Verdict = Bad
-		case o.facts().IsStopping() && r.Verdict == Well:
+		case o.isStopping() && r.Verdict == Well:
 			r.State = "stopping"
 		case g.writesBlocked && r.Verdict != Bad:
 			r.State = "blocked"
@@ -373,11 +376,11 @@ func (g *Group) replica(s Session, state string) Replica {
 		Session:     s,
 		Group:       g.Name,
 		Subscribers: g.subscribersOf(s),
-		State:       cmp.Or(s.facts().Advice().State, state),
+		State:       cmp.Or(s.advice().state, state),
 		Verdict:     Well,
 	}
 	switch {
-	case s.facts().IsHalted():
+	case s.isHalted():
 		r.Verdict = Bad
 	case s.Fault != "":
 		r.Verdict = Warn
@@ -403,4 +406,20 @@ func (g *Group) subscribersOf(worker Session) (names []string) {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// hasReport reports whether the worker writes reports. Older releases do not.
+func (s Session) hasReport() bool { return s.report.ID != 0 }
+
+// location tells an operator where to find the worker, such as "on billing-7d4 (process 1, session
+// 4585)". The text is meant to follow the word "worker". Without a report, it names only the
+// session.
+func (s Session) location() string {
+	switch {
+	case !s.hasReport():
+		return fmt.Sprintf("of session %d", s.PID)
+	case s.PID == 0:
+		return fmt.Sprintf("on %s (process %d)", s.report.Host, s.report.ID)
+	}
+	return fmt.Sprintf("on %s (process %d, session %d)", s.report.Host, s.report.ID, s.PID)
 }

@@ -1,4 +1,4 @@
-package problem
+package status
 
 import (
 	"cmp"
@@ -11,26 +11,27 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // usesUpAttempts reports whether d is on its way to becoming a dead letter.
-func (f *Facts) usesUpAttempts(d failedDelivery) bool {
+func (f *facts) usesUpAttempts(d failedDelivery) bool {
 	s := f.statusOf(d.firstSubscriber())
-	isAttempted := s == nil || s.Active
+	isAttempted := s == nil || s.isActive()
 	return isAttempted && !d.Free
 }
 
 // deadLetterForecast returns a sentence that predicts when the first retrying event will become a
 // dead letter. It returns "" if there is no prediction.
-func (f *Facts) deadLetterForecast() string {
+func (f *facts) deadLetterForecast() string {
 	var first time.Time
 	for _, l := range f.failures {
 		if !f.usesUpAttempts(l) {
 			continue
 		}
-		left, known := f.TimeLeft(l.firstSubscriber(), l.RetryCount)
+		left, known := f.Rates.scheduleOf(l.firstSubscriber()).TimeLeft(l.RetryCount)
 		if l.NextRetry.At.IsZero() || !known {
 			continue
 		}
@@ -47,12 +48,12 @@ func (f *Facts) deadLetterForecast() string {
 
 // unavailableProblems returns a problem for each subscriber whose circuit breaker is open, or whose
 // receiver has requested a pause.
-func (f *Facts) unavailableProblems() (problems []Problem) {
+func (f *facts) unavailableProblems() (problems []Problem) {
 	for _, s := range f.Subscribers {
 		if s.AwaySince == nil || s.PausedAt != nil {
 			continue
 		}
-		if len(s.Pauses) > 0 {
+		if len(s.pauses) > 0 {
 			problems = append(problems, f.receiverPauseProblem(&s))
 			continue
 		}
@@ -66,14 +67,14 @@ func (f *Facts) unavailableProblems() (problems []Problem) {
 		} else {
 			text += "Its events use up no attempts." + postponed
 		}
-		p := f.subscriberProblem(&s, KindAway, "is unavailable", text, remedies...)
+		p := f.subscriberProblem(&s, ProblemAway, "is unavailable", text, remedies...)
 		p.Errors = []ErrorCount{{Text: words.SingleSpaced(s.Reason)}}
 		problems = append(problems, p)
 	}
 	return problems
 }
 
-// failureClass groups the retrying deliveries of one subscriber that have the same [ErrorPattern].
+// failureClass groups the retrying deliveries of one subscriber that have the same [errorPattern].
 // A class is reported as one [Problem], so that one cause does not produce thousands of problems.
 type failureClass struct {
 	subscriber        string               // empty if the failures concern several subscribers, or none
@@ -101,7 +102,7 @@ func (c *failureClass) add(failure failedDelivery) {
 type subscriberError struct{ subscriber, message string }
 
 // classifyFailures groups the retrying deliveries into classes, sorted by their first event.
-func (f *Facts) classifyFailures() (classes []*failureClass) {
+func (f *facts) classifyFailures() (classes []*failureClass) {
 	byPattern := make(map[subscriberError]*failureClass)
 	byText := make(map[subscriberError]*failureClass)
 	occurrences := make(map[subscriberError]int64)
@@ -111,7 +112,7 @@ func (f *Facts) classifyFailures() (classes []*failureClass) {
 		text := subscriberError{subscriber, words.SingleSpaced(failure.LastError)}
 		occurrences[text] += failure.Events
 		if byText[text] == nil {
-			pattern := subscriberError{subscriber, ErrorPattern(text.message)}
+			pattern := subscriberError{subscriber, errorPattern(text.message)}
 			if byPattern[pattern] == nil {
 				byPattern[pattern] = &failureClass{subscriber: subscriber, first: part, parts: make(map[states.Part]bool)}
 				classes = append(classes, byPattern[pattern])
@@ -135,7 +136,7 @@ func (f *Facts) classifyFailures() (classes []*failureClass) {
 // inexactFilterHint is appended to a problem's text if no filter selects exactly its events.
 const inexactFilterHint = " No filter selects only these events, so list them and retry them by id."
 
-// maxFailureProblems limits the number of [KindFailing] problems. If there are more classes, the
+// maxFailureProblems limits the number of [ProblemFailing] problems. If there are more classes, the
 // last problem combines the smallest ones.
 const maxFailureProblems = 5
 
@@ -149,12 +150,12 @@ func mostFrequent(errors []ErrorCount) []ErrorCount {
 }
 
 // failureProblems returns a problem for each class of retrying deliveries, largest class first.
-func (f *Facts) failureProblems() (problems []Problem) {
+func (f *facts) failureProblems() (problems []Problem) {
 	classes := slices.DeleteFunc(f.classifyFailures(), func(class *failureClass) bool {
 		s := f.statusOf(class.subscriber)
 		// This subscriber stands for a poller that the service ran before it adopted Outbox. That
 		// poller has its own retry schedule and alerts.
-		if s != nil && s.OwnPoller {
+		if s != nil && s.ownPoller {
 			return true
 		}
 		// These subscribers already have a problem that covers their failures.
@@ -182,9 +183,9 @@ func (f *Facts) failureProblems() (problems []Problem) {
 }
 
 // classProblem describes one class of failures.
-func (f *Facts) classProblem(class *failureClass) Problem {
+func (f *facts) classProblem(class *failureClass) Problem {
 	p := Problem{
-		Kind:       KindFailing,
+		Kind:       ProblemFailing,
 		Subscriber: class.subscriber,
 		Events:     class.events,
 		Errors:     class.errors[:min(maxShownErrors, len(class.errors))],
@@ -246,8 +247,8 @@ func (f *Facts) classProblem(class *failureClass) Problem {
 }
 
 // otherFailuresProblem combines several small classes into one problem.
-func (f *Facts) otherFailuresProblem(classes []*failureClass) Problem {
-	p := Problem{Kind: KindFailing, Filter: states.Filter{State: states.Retrying}, HoldsAtLeast: f.HeldCapped()}
+func (f *facts) otherFailuresProblem(classes []*failureClass) Problem {
+	p := Problem{Kind: ProblemFailing, Filter: inspect.Filter{State: states.Retrying}, HoldsAtLeast: f.HeldCapped()}
 	for _, class := range classes {
 		p.Events += class.events
 		p.Holds += class.held
@@ -263,15 +264,15 @@ func (f *Facts) otherFailuresProblem(classes []*failureClass) Problem {
 }
 
 // pausedProblems returns a problem for each subscriber that an operator has paused.
-func (f *Facts) pausedProblems() (problems []Problem) {
+func (f *facts) pausedProblems() (problems []Problem) {
 	for _, s := range f.Subscribers {
 		if s.PausedAt != nil {
 			text := "Since " + words.Clock(*s.PausedAt, f.At) + ". Its events wait, and use up no attempts."
-			if len(s.Pauses) > 0 {
-				text += " Its receiver has asked for a pause too, until " + words.Clock(s.Pauses[0].Until, f.At) +
+			if len(s.pauses) > 0 {
+				text += " Its receiver has asked for a pause too, until " + words.Clock(s.pauses[0].Until, f.At) +
 					". A resume ends both."
 			}
-			problems = append(problems, f.subscriberProblem(&s, KindPaused, "is paused", text))
+			problems = append(problems, f.subscriberProblem(&s, ProblemPaused, "is paused", text))
 		}
 	}
 	return problems
@@ -284,9 +285,9 @@ var (
 	httpStatus    = regexp.MustCompile(`^[1-5][0-9]{2}\b`)
 )
 
-// ErrorPattern returns a key that is equal for similar errors: the start of text, with its variable
+// errorPattern returns a key that is equal for similar errors: the start of text, with its variable
 // parts masked. A leading HTTP status is kept, so that 500 and 503 stay distinct.
-func ErrorPattern(text string) string {
+func errorPattern(text string) string {
 	text = words.SingleSpaced(text)
 	status := httpStatus.FindString(text)
 	rest := strings.TrimPrefix(text, status)
@@ -297,15 +298,15 @@ func ErrorPattern(text string) string {
 }
 
 // replayProblems returns a problem for each subscriber that gets a replay or resend.
-func (f *Facts) replayProblems() (problems []Problem) {
+func (f *facts) replayProblems() (problems []Problem) {
 	for _, name := range f.Replayed {
 		p := Problem{
-			Kind:       KindReplaying,
+			Kind:       ProblemReplaying,
 			Subscriber: name,
 			Title:      name + " is replaying",
 			Text: "An operator has replayed or resent past events to it: see “Resend and replay” in " +
 				manual.URL + "operations.md for what that does.",
-			Filter: states.Filter{State: states.InReplay, Subscriber: name},
+			Filter: inspect.Filter{State: states.InReplay, Subscriber: name},
 			Remedies: []Remedy{
 				{"To see those events", "outbox events list --state replayed" + words.Flag("subscriber", name)},
 				{"If it was a mistake, end it", "outbox events pass --state replayed" + words.Flag("subscriber", name)},
@@ -321,26 +322,26 @@ func (f *Facts) replayProblems() (problems []Problem) {
 }
 
 // overdueProblems returns one problem for all overdue scheduled events, or nil if there are none.
-func (f *Facts) overdueProblems() []Problem {
-	awaitsRun := len(f.Owners) == 0 && f.hasGroupBetweenRuns()
-	isExpected := awaitsRun && f.ScheduledError == ""
-	if f.Overdue.N == 0 || isExpected {
+func (f *facts) overdueProblems() []Problem {
+	awaitsRun := len(f.Workers.Owners) == 0 && f.hasGroupBetweenRuns()
+	isExpected := awaitsRun && f.Scheduled.sampleError == ""
+	if f.Scheduled.Overdue.N == 0 || isExpected {
 		return nil
 	}
 	p := Problem{
-		Kind:     KindOverdue,
-		Events:   f.Overdue.N,
-		Title:    f.Overdue.Of("scheduled event") + " overdue",
-		Text:     fmt.Sprintf("The first was due %s ago. ", words.Duration(f.At.Sub(f.FirstDue))),
+		Kind:     ProblemOverdue,
+		Events:   f.Scheduled.Overdue.N,
+		Title:    f.Scheduled.Overdue.Of("scheduled event") + " overdue",
+		Text:     fmt.Sprintf("The first was due %s ago. ", words.Duration(f.At.Sub(f.Scheduled.FirstDue))),
 		Remedies: []Remedy{{"To see them", "outbox scheduled list --overdue"}},
 	}
-	p.setHolds(f.Overdue)
+	p.setHolds(f.Scheduled.Overdue)
 	switch {
-	case f.ScheduledError != "":
+	case f.Scheduled.sampleError != "":
 		p.Text += "A constraint or a trigger of events.outbox refuses events. " +
 			"Workers try those again within five minutes."
-		p.Errors = []ErrorCount{{Text: words.SingleSpaced(f.ScheduledError)}}
-	case len(f.Owners) == 0:
+		p.Errors = []ErrorCount{{Text: words.SingleSpaced(f.Scheduled.sampleError)}}
+	case len(f.Workers.Owners) == 0:
 		p.Text += "The next worker that runs enqueues them."
 	default:
 		p.Text += "Workers from before schema 17 enqueue none. " +

@@ -1,4 +1,4 @@
-package problem_test
+package status
 
 import (
 	"fmt"
@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/operate/problem"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -73,7 +72,7 @@ func (parts says) check(t *testing.T, report string) {
 //	shop/mail is starting: Its worker has searched …
 //	[group shop][subscriber shop/mail][holds 3 events][filter unpublished subscriber=shop/mail]
 //	1. To follow it: `outbox status --watch`
-func render(r *problem.Report) string {
+func render(r *Overview) string {
 	text := fmt.Sprintf("%s: %s\n%s\n", r.Verdict, r.Headline, r.Summary)
 	for _, p := range r.Problems {
 		text += p.Title + ": " + p.Text + "\n" + renderFields(p) + "\n"
@@ -84,7 +83,7 @@ func render(r *problem.Report) string {
 	return text
 }
 
-func renderFields(p problem.Problem) string {
+func renderFields(p Problem) string {
 	text := ifSet("[group %s]", p.Group) + ifSet("[subscriber %s]", p.Subscriber) +
 		ifSet("[events %d]", p.Events) + ifSet("[id %d]", p.Event)
 	if p.HoldsWhat != "" {

@@ -1,4 +1,4 @@
-package problem_test
+package status
 
 import (
 	"testing"

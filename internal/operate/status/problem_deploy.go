@@ -1,4 +1,4 @@
-package problem
+package status
 
 import (
 	"cmp"
@@ -11,15 +11,15 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// IsStopping reports whether the worker is shutting down, and waits for its handlers. The report of
+// isStopping reports whether the worker is shutting down, and waits for its handlers. The report of
 // a frozen worker is out of date.
-func (w Worker) IsStopping() bool { return w.Report.Stop.Calls > 0 && !w.Frozen }
+func (w Owner) isStopping() bool { return w.report.Stop.Calls > 0 && !w.isFrozen() }
 
 // stoppingProblems reports the workers of g that are shutting down. They have no remedy, because
 // ending such a worker's session would let another replica start the same events.
-func (f *Facts) stoppingProblems(g *Group) (problems []Problem) {
+func (f *facts) stoppingProblems(g *Group) (problems []Problem) {
 	for _, w := range g.Owners {
-		if !w.IsStopping() {
+		if !w.isStopping() {
 			continue
 		}
 		waiting := "The events of its partitions wait until then."
@@ -27,23 +27,23 @@ func (f *Facts) stoppingProblems(g *Group) (problems []Problem) {
 			waiting = "All events of the group wait until then, because the next version is set up differently."
 		}
 		problems = append(problems, Problem{
-			Kind:  KindStopping,
+			Kind:  ProblemStopping,
 			Group: g.Name,
 			Title: "A worker of " + g.displayName() + " is stopping",
 			Text: fmt.Sprintf("The worker %s still runs %s, until %s at the latest. %s",
-				w.location(), words.Quantity(int64(w.Report.Stop.Calls), "call"), words.Clock(w.Report.Stop.By, f.At), waiting),
+				w.location(), words.Quantity(int64(w.report.Stop.Calls), "call"), words.Clock(w.report.Stop.By, f.At), waiting),
 		})
 	}
 	return problems
 }
 
 // waitsForStop reports whether a stopping worker explains the late event of s.
-func (f *Facts) waitsForStop(s *Subscriber) bool {
-	if s.Late.Worker != nil {
-		return s.Late.Worker.IsStopping()
+func (f *facts) waitsForStop(s *SubscriberStatus) bool {
+	if s.late.Worker != nil {
+		return s.late.Worker.isStopping()
 	}
 	return slices.ContainsFunc(f.Groups, func(g Group) bool {
-		return g.Name == s.Group && slices.ContainsFunc(g.Owners, Worker.IsStopping)
+		return g.Name == s.Group && slices.ContainsFunc(g.Owners, Owner.isStopping)
 	})
 }
 
@@ -54,8 +54,8 @@ func (g Group) isAddingTypes() bool {
 }
 
 // awaitedProblems reports the events that wait for a version which is not running. While a
-// standby is connected, [KindDiffering] covers them instead.
-func (f *Facts) awaitedProblems(g *Group) []Problem {
+// standby is connected, [ProblemDiffering] covers them instead.
+func (f *facts) awaitedProblems(g *Group) []Problem {
 	if len(g.Differing) > 0 {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (f *Facts) awaitedProblems(g *Group) []Problem {
 		}
 		problems = append(problems, Problem{
 			deliberate: awaited.Dropped,
-			Kind:       KindAwaited,
+			Kind:       ProblemAwaited,
 			Group:      g.Name,
 			Subscriber: awaited.Subscriber,
 			Events:     awaited.Events.N,
@@ -101,7 +101,7 @@ func (a Awaited) forgetCommand(group string) string {
 
 // askAboutRename extends the problem of a missing subscriber, if another one has appeared in its
 // place. The usual advice, to start the old program, would then repeat events.
-func (f *Facts) askAboutRename(p Problem) Problem {
+func (f *facts) askAboutRename(p Problem) Problem {
 	i := slices.IndexFunc(f.Successors, func(pair eventsdb.SuccessorsRow) bool { return pair.Name == p.Subscriber })
 	if i < 0 {
 		return p

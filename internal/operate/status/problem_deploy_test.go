@@ -1,12 +1,12 @@
-package problem_test
+package status
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/outbox/outbox/internal/operate/problem"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -15,7 +15,7 @@ import (
 // awaited is a number of events that wait for a release in which mail has two more types.
 func awaited(events int64) fact {
 	return func(o *outbox) {
-		o.group.Awaited = []problem.Awaited{{
+		o.group.Awaited = []Awaited{{
 			Subscriber: o.mail().Name, Types: []string{"Paid", "Refund*"},
 			Since: noon.Add(-time.Hour), Events: states.Number{N: events},
 		}}
@@ -29,7 +29,7 @@ func TestStoppingWorker(t *testing.T) {
 	t.Parallel()
 	replicaStops := func(o *outbox) {
 		replica(o)
-		o.group.Owners[1].Report.Stop.Calls = 1
+		o.group.Owners[1].report.Stop.Calls = 1
 	}
 	examples{
 		"it has no remedy, since ending its session would repeat events": {
@@ -51,8 +51,12 @@ func TestStoppingWorker(t *testing.T) {
 
 func TestDifferingStandby(t *testing.T) {
 	t.Parallel()
-	runs := func(names ...string) fact { return func(o *outbox) { o.worker().Subscribers = names } }
-	standbyRuns := func(names ...string) fact { return func(o *outbox) { o.group.Differing[0].Subscribers = names } }
+	runs := func(names ...string) fact {
+		return func(o *outbox) { o.worker().report.Subscribers = strings.Join(names, "\n") }
+	}
+	standbyRuns := func(names ...string) fact {
+		return func(o *outbox) { o.group.Differing[0].report.Subscribers = strings.Join(names, "\n") }
+	}
 	sendsTo := func(address string) fact {
 		return func(o *outbox) { o.worker().Application = pgnames.OwnerApplication + " (" + address + ")" }
 	}

@@ -3,7 +3,6 @@ package status_test
 import (
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -250,15 +249,4 @@ func TestStuckSubscriber(t *testing.T) {
 	if p := o.Problems; len(p) != 1 || p[0].Title != "bill/invoice is stuck" || p[0].Remedies[0].Command != want {
 		t.Errorf("unexpected problem: %+v", p)
 	}
-}
-
-// Only an unexported field stops other packages from writing a literal without field names.
-func TestProblemCanGainFields(t *testing.T) {
-	t.Parallel()
-	for field := range reflect.TypeFor[status.Problem]().Fields() {
-		if !field.IsExported() {
-			return
-		}
-	}
-	t.Error("Problem has no unexported field, so a new field would break unkeyed literals")
 }

@@ -1,14 +1,14 @@
-package problem
+package status
 
 import "github.com/outbox/outbox/internal/pg/schema"
 
 // copyProblems returns a problem in a copy of production, whether or not a worker waits there.
-func (f *Facts) copyProblems() []Problem {
+func (f *facts) copyProblems() []Problem {
 	if !f.Protection.IsCopy() {
 		return nil
 	}
 	p := Problem{
-		Kind:  KindWorker,
+		Kind:  ProblemWorker,
 		Title: "Every worker waits, because this is a copy of production",
 		Text: "If production has moved here, `" + f.Protection.MoveCommand() + "` lets them continue. In a copy for tests, " +
 			"that would send production's events: run `outbox reset-copy` there, which deletes them.",

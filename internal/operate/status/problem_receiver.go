@@ -1,4 +1,4 @@
-package problem
+package status
 
 import (
 	"fmt"
@@ -7,35 +7,35 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// LimitOf returns the adaptive rate limit that the worker reports for subscriber, or the zero
+// limitOf returns the adaptive rate limit that the worker reports for subscriber, or the zero
 // value.
-func (w Worker) LimitOf(subscriber string) presence.Limit {
-	if w.Report.Limits == nil || w.Frozen { // A frozen worker's report is out of date.
+func (w Owner) limitOf(subscriber string) presence.Limit {
+	if w.report.Limits == nil || w.isFrozen() { // A frozen worker's report is out of date.
 		return presence.Limit{}
 	}
-	return (*w.Report.Limits)[subscriber]
+	return (*w.report.Limits)[subscriber]
 }
 
 // receiverProblems reports the receivers that slow down the workers of g, or that were unavailable
 // at the end of its last drain.
-func (f *Facts) receiverProblems(g *Group) (problems []Problem) {
+func (f *facts) receiverProblems(g *Group) (problems []Problem) {
 	for _, s := range g.Subscribers {
-		status, unavailable := g.LastRun.Unavailable[s.Name]
+		status, unavailable := g.lastRun.Unavailable[s.Name]
 		awaitsRun := len(g.Owners) == 0 && s.Lacks.N > 0
 		switch {
-		case s.Throttled:
+		case s.isThrottled():
 			text := "Its receiver " + describeResponse(s.RateLimitStatus) + ". Refused calls use no attempts."
 			for _, w := range g.Owners {
-				if rate := w.LimitOf(s.Name).Rate; rate > 0 {
-					text += fmt.Sprintf(" The worker %s limits itself to %s calls a second.", w.location(), FormatRate(rate))
+				if rate := w.limitOf(s.Name).Rate; rate > 0 {
+					text += fmt.Sprintf(" The worker %s limits itself to %s calls a second.", w.location(), formatRate(rate))
 				}
 			}
-			problems = append(problems, f.subscriberProblem(&s, KindThrottled, "is throttled", text))
+			problems = append(problems, f.subscriberProblem(&s, ProblemThrottled, "is throttled", text))
 		case unavailable && awaitsRun && !s.isSuspended():
 			text := fmt.Sprintf("The last run ended at %s, while its receiver %s. The next run tries again.",
-				words.Clock(g.LastRun.EndedAt, f.At), describeResponse(status))
+				words.Clock(g.lastRun.EndedAt, f.At), describeResponse(status))
 			postponed, remedies := f.postponement(&s)
-			problems = append(problems, f.subscriberProblem(&s, KindAway, "was unavailable", text+postponed, remedies...))
+			problems = append(problems, f.subscriberProblem(&s, ProblemAway, "was unavailable", text+postponed, remedies...))
 		}
 	}
 	return problems
@@ -48,8 +48,8 @@ func describeResponse(status string) string {
 	return "answered " + status
 }
 
-// FormatRate formats a number of calls per second.
-func FormatRate(rate float64) string {
+// formatRate formats a number of calls per second.
+func formatRate(rate float64) string {
 	if rate < 10 {
 		return fmt.Sprintf("%.2g", rate)
 	}

@@ -1,4 +1,4 @@
-package problem
+package status
 
 import (
 	"slices"
@@ -7,9 +7,9 @@ import (
 	"github.com/outbox/outbox/internal/pg/incident"
 )
 
-// OfIncident returns the problem that describes an incident of the database.
-func OfIncident(found *incident.Incident) Problem {
-	p := Problem{Kind: Kind(found.Kind), Title: found.Title, Text: found.Text}
+// problemOfIncident returns the problem that describes an incident of the database.
+func problemOfIncident(found *incident.Incident) Problem {
+	p := Problem{Kind: ProblemKind(found.Kind), Title: found.Title, Text: found.Text}
 	for _, remedy := range found.Remedies {
 		p.Remedies = append(p.Remedies, Remedy(remedy))
 	}
@@ -17,9 +17,9 @@ func OfIncident(found *incident.Incident) Problem {
 }
 
 // incidentProblems returns a problem for each incident of the database.
-func (f *Facts) incidentProblems() (problems []Problem) {
+func (f *facts) incidentProblems() (problems []Problem) {
 	for _, found := range f.Incidents {
-		p := OfIncident(found)
+		p := problemOfIncident(found)
 		switch {
 		case found.StopsAll && f.Total.Undelivered > 0:
 			p.setHolds(f.Total.Backlog())
@@ -33,13 +33,13 @@ func (f *Facts) incidentProblems() (problems []Problem) {
 
 // writesBlocked reports whether events are waiting because of a lock, or because transactions are
 // read-only by default. Advice on the symptoms, such as restarting a worker, would then do harm.
-func (f *Facts) writesBlocked() bool {
+func (f *facts) writesBlocked() bool {
 	return slices.ContainsFunc(f.Incidents, func(found *incident.Incident) bool {
 		return found.Kind == incident.Locked || found.Kind == incident.ReadOnly
 	})
 }
 
-// AllStopped reports whether an incident keeps every worker from recording deliveries.
-func (f *Facts) AllStopped() bool {
+// allStopped reports whether an incident keeps every worker from recording deliveries.
+func (f *facts) allStopped() bool {
 	return slices.ContainsFunc(f.Incidents, func(found *incident.Incident) bool { return found.StopsAll })
 }

@@ -1,4 +1,4 @@
-package problem_test
+package status
 
 import (
 	"testing"
@@ -10,9 +10,10 @@ import (
 // throttledTo is the adaptive rate limit of mail in the worker on web-1.
 func throttledTo(rate float64) fact {
 	return func(o *outbox) {
-		o.mail().Throttled = true
+		o.mail().RateLimit = rate
+		o.mail().Lacks.N = 1
 		o.mail().RateLimitStatus = "429"
-		o.worker().Report.Limits = &presence.Limits{o.mail().Name: {Rate: rate}}
+		o.worker().report.Limits = &presence.Limits{o.mail().Name: {Rate: rate}}
 	}
 }
 
@@ -37,8 +38,8 @@ func TestUnavailableReceiver(t *testing.T) {
 	t.Parallel()
 	runEndedWith := func(status string) fact {
 		return func(o *outbox) {
-			o.group.LastRun.EndedAt = noon.Add(-time.Hour)
-			o.group.LastRun.Unavailable = map[string]string{o.mail().Name: status}
+			o.group.lastRun.EndedAt = noon.Add(-time.Hour)
+			o.group.lastRun.Unavailable = map[string]string{o.mail().Name: status}
 		}
 	}
 	refused := runEndedWith("503")

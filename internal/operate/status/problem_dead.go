@@ -1,4 +1,4 @@
-package problem
+package status
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -15,13 +16,13 @@ const unclaimedText = "An event becomes a dead letter if its type has no subscri
 	"It stays until a worker subscribes to the type, or an operator discards it. " +
 	"To ignore a type, " + words.HowToIgnoreAType + "."
 
-// WithdrawnOf counts the withdrawn dead letters of a subscriber, or of all if name is empty.
-func (f *Facts) WithdrawnOf(name string) (n int64) {
+// withdrawnOf counts the withdrawn dead letters of a subscriber, or of all if name is empty.
+func (f *facts) withdrawnOf(name string) (n int64) {
 	if name == "" {
-		return min(int64(len(f.Withdrawn)), f.Total.Dead)
+		return min(int64(len(f.WithdrawnDead)), f.Total.Dead)
 	}
-	isLone := len(f.Withdrawn) > 0 && name == f.LoneSubscriber()
-	for _, l := range f.Withdrawn {
+	isLone := len(f.WithdrawnDead) > 0 && name == f.LoneSubscriber()
+	for _, l := range f.WithdrawnDead {
 		if l.Subscriber == name || l.Subscriber == "" && l.FromEventRow && isLone {
 			n++
 		}
@@ -30,28 +31,28 @@ func (f *Facts) WithdrawnOf(name string) (n int64) {
 }
 
 // withdrawnProblems returns one problem for all withdrawn dead letters, or nil if there are none.
-func (f *Facts) withdrawnProblems() []Problem {
-	n := states.Number{N: f.WithdrawnOf(""), AtLeast: f.Total.DeadCapped}
+func (f *facts) withdrawnProblems() []Problem {
+	n := states.Number{N: f.withdrawnOf(""), AtLeast: f.Total.DeadCapped}
 	if n.N == 0 {
 		return nil
 	}
 	return []Problem{{
-		Kind:   KindWithdrawn,
+		Kind:   ProblemWithdrawn,
 		Events: n.N,
 		Title:  n.Of("withdrawn event"),
-		Filter: states.Filter{State: states.InWithdrawal},
+		Filter: inspect.Filter{State: states.InWithdrawal},
 		Text: "An operator has stopped them, and only an id or --action gets them back. " +
 			"They count as dead letters, and are kept from the archive, until they are discarded.",
 	}}
 }
 
 // failedDead returns f.Dead without the withdrawn dead letters.
-func (f *Facts) failedDead() (failed []eventsdb.DeadEventsRow) {
+func (f *facts) failedDead() (failed []eventsdb.DeadEventsRow) {
 	withdrawn := make(map[subscriberError]int64)
-	for _, l := range f.Withdrawn {
+	for _, l := range f.WithdrawnDead {
 		withdrawn[subscriberError{l.Part(0).Subscriber, fmt.Sprintf("%.300s", l.LastError)}]++
 	}
-	for _, d := range f.Dead {
+	for _, d := range f.NewestDead {
 		n := withdrawn[subscriberError{d.Subscriber, d.Error}]
 		d.Events -= n
 		if n > 0 {
@@ -66,17 +67,17 @@ func (f *Facts) failedDead() (failed []eventsdb.DeadEventsRow) {
 
 // deadLetterProblems returns one problem for all dead letters that are not withdrawn, or nil if
 // there are none.
-func (f *Facts) deadLetterProblems() []Problem {
-	n := f.Total.Dead - f.WithdrawnOf("")
+func (f *facts) deadLetterProblems() []Problem {
+	n := f.Total.Dead - f.withdrawnOf("")
 	if n == 0 {
 		return nil
 	}
 	dead := f.failedDead()
 	p := Problem{
-		Kind:   KindDead,
+		Kind:   ProblemDead,
 		Events: n,
 		Title:  states.Number{N: n, AtLeast: f.Total.DeadCapped}.String() + " dead letters",
-		Filter: states.Filter{State: states.Dead},
+		Filter: inspect.Filter{State: states.Dead},
 		Text: "They are not retried automatically, and stay until an operator retries or discards them. " +
 			"Their subscribers continue without them.",
 	}
@@ -107,7 +108,7 @@ func countDeadErrors(dead []eventsdb.DeadEventsRow) (counts []ErrorCount) {
 	for _, d := range dead {
 		// An operator's role may not store an error in the event's own row.
 		text := words.SingleSpaced(cmp.Or(d.Error, words.ErrorOfPass))
-		key := subscriberError{d.Subscriber, ErrorPattern(text) + wrappedCause(text)}
+		key := subscriberError{d.Subscriber, errorPattern(text) + wrappedCause(text)}
 		if d.Unclaimed {
 			key.message = text // The quoted type is the cause.
 		}
@@ -125,12 +126,12 @@ func countDeadErrors(dead []eventsdb.DeadEventsRow) (counts []ErrorCount) {
 }
 
 // wrappedCause returns the pattern of the last part of a wrapped error, which can lie beyond the
-// start that [ErrorPattern] compares. An HTTP response has no such part.
+// start that [errorPattern] compares. An HTTP response has no such part.
 func wrappedCause(text string) string {
 	masked := variableParts.ReplaceAllString(text, "…")
 	i := strings.LastIndex(masked, ": ")
 	if i < 0 || httpStatus.MatchString(text) {
 		return ""
 	}
-	return ErrorPattern(masked[i:])
+	return errorPattern(masked[i:])
 }

@@ -1,4 +1,4 @@
-package problem_test
+package status
 
 import (
 	"testing"
@@ -10,16 +10,16 @@ import (
 
 // reports is a fault of the worker on web-1.
 func reports(kind presence.FaultKind) fact {
-	return func(o *outbox) { o.worker().Report.Fault = presence.Fault{Kind: kind, Reason: "it broke"} }
+	return func(o *outbox) { o.worker().report.Fault = presence.Fault{Kind: kind, Reason: "it broke"} }
 }
 
 // sqlState adds a code to the fault that the worker [reports].
-func sqlState(code string) fact { return func(o *outbox) { o.worker().Report.Fault.SQLState = code } }
+func sqlState(code string) fact { return func(o *outbox) { o.worker().report.Fault.SQLState = code } }
 
 func TestAdviceOnFaults(t *testing.T) {
 	t.Parallel()
 	role := func(name string) fact { return func(o *outbox) { o.worker().User = name } }
-	violatesCheck := func(o *outbox) { o.worker().Report.Fault.Check = "Broken" }
+	violatesCheck := func(o *outbox) { o.worker().report.Fault.Check = "Broken" }
 	examples{
 		"failing marks forbid a restart": {
 			given{reports(presence.Marks)}, "marks", says{"Do not restart", "connect as its role…`outbox doctor`"},
@@ -102,7 +102,7 @@ func TestWhoReportsAFault(t *testing.T) {
 		return func(o *outbox) {
 			standby(o)
 			o.group.StandingBy[0].PID = 0
-			o.group.StandingBy[0].Report.Fault = presence.Fault{Kind: kind, Reason: "it broke too"}
+			o.group.StandingBy[0].report.Fault = presence.Fault{Kind: kind, Reason: "it broke too"}
 		}
 	}
 	examples{

@@ -1,4 +1,4 @@
-package problem
+package status
 
 import (
 	"slices"
@@ -6,6 +6,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
@@ -22,15 +23,15 @@ const (
 )
 
 // failedDelivery is a set of equal retrying deliveries, with the data needed to test a
-// [states.Filter] against it in memory.
+// [inspect.Filter] against it in memory.
 type failedDelivery struct {
 	states.Failure
 	lowerError string // the error in lower case, cut to searchedErrorLen
 	truncated  bool   // the stored error is longer than lowerError
 }
 
-// RecordFailures records retrying deliveries.
-func (f *Facts) RecordFailures(failures ...states.Failure) {
+// recordFailures records retrying deliveries.
+func (f *facts) recordFailures(failures ...states.Failure) {
 	for _, failure := range failures {
 		searched := firstRunes(failure.LastError, searchedErrorLen)
 		d := failedDelivery{
@@ -69,8 +70,8 @@ func (d failedDelivery) soleSubscriber() string {
 //
 // It tries the phrases that the errors have in common, first alone and then with the event type.
 // exact reports whether the result matches none of the other failures that were counted.
-func (f *Facts) filterFor(class *failureClass) (filter states.Filter, exact bool) {
-	base := states.Filter{State: states.Retrying}
+func (f *facts) filterFor(class *failureClass) (filter inspect.Filter, exact bool) {
+	base := inspect.Filter{State: states.Retrying}
 	if !f.IsOnlySubscriber(class.subscriber) || f.hasFailureOfOthers(class.subscriber) {
 		base.Subscriber = class.subscriber
 	}
@@ -101,7 +102,7 @@ func (f *Facts) filterFor(class *failureClass) (filter states.Filter, exact bool
 
 // countsOfClass returns the counts of the class's subscriber, or the totals if the class does not
 // belong to a single subscriber.
-func (f *Facts) countsOfClass(class *failureClass) *states.Counts {
+func (f *facts) countsOfClass(class *failureClass) *states.Counts {
 	if class.subscriber == "" {
 		return &f.Total
 	}
@@ -109,7 +110,7 @@ func (f *Facts) countsOfClass(class *failureClass) *states.Counts {
 }
 
 // hasFailureOfOthers reports whether any failure does not belong to subscriber alone.
-func (f *Facts) hasFailureOfOthers(subscriber string) bool {
+func (f *facts) hasFailureOfOthers(subscriber string) bool {
 	for _, failure := range f.failures {
 		if failure.soleSubscriber() != subscriber {
 			return true
@@ -120,7 +121,7 @@ func (f *Facts) hasFailureOfOthers(subscriber string) bool {
 
 // matchesOtherClass reports whether filter may match a failure outside class. A truncated error
 // counts as a match, because its missing part is unknown.
-func (f *Facts) matchesOtherClass(filter states.Filter, class *failureClass) bool {
+func (f *facts) matchesOtherClass(filter inspect.Filter, class *failureClass) bool {
 	text := strings.ToLower(filter.ErrorContains)
 	for part, failure := range f.failures {
 		switch {
@@ -136,7 +137,7 @@ func (f *Facts) matchesOtherClass(filter states.Filter, class *failureClass) boo
 
 // sharedType returns the event type that all failures of class have. It returns "" if the types
 // differ, or if the type is not printable.
-func (f *Facts) sharedType(class *failureClass) string {
+func (f *facts) sharedType(class *failureClass) string {
 	eventType := f.failures[class.first].EventType
 	if strings.ContainsFunc(eventType, unprintable) {
 		return ""
@@ -150,7 +151,7 @@ func (f *Facts) sharedType(class *failureClass) string {
 }
 
 // sharedPhrases returns the phrases that occur in every error of class, in order of preference.
-func (f *Facts) sharedPhrases(class *failureClass) []string {
+func (f *facts) sharedPhrases(class *failureClass) []string {
 	return slices.DeleteFunc(phrases(f.failures[class.first].LastError), func(phrase string) bool {
 		for part := range class.parts {
 			if !strings.Contains(f.failures[part].LastError, phrase) {
@@ -161,8 +162,8 @@ func (f *Facts) sharedPhrases(class *failureClass) []string {
 	})
 }
 
-// phrases returns candidates for [states.Filter].ErrorContains: the pieces of lastError between its
-// ids, numbers and quoted strings, longest first. Each long piece is preceded by a shortened
+// phrases returns candidates for [inspect.Filter].ErrorContains: the pieces of lastError between
+// its ids, numbers and quoted strings, longest first. Each long piece is preceded by a shortened
 // version. Every phrase can pass through a terminal or a web form unchanged.
 func phrases(lastError string) (all []string) {
 	const maxPieces = 8 // Each piece is tested against every failure.

@@ -1,24 +1,22 @@
-package problem_test
+package status
 
 import (
 	"testing"
 	"time"
 
 	"github.com/outbox/outbox/internal/group/presence"
-	"github.com/outbox/outbox/internal/operate/problem"
 )
 
 // reportsPause makes the group's newest worker report a pause of mail, and derives the subscriber's
-// state as package admin does. So it must follow the other facts about the worker and operators.
+// state as [Look] does. So it must follow the other facts about the worker and operators.
 func reportsPause(left time.Duration, endsOnResume bool) fact {
 	return func(o *outbox) {
 		s := o.mail()
 		pause := presence.Pause{Since: noon, Until: noon.Add(left), Status: "429", EndsOnResume: endsOnResume}
-		o.group.Owners[len(o.group.Owners)-1].Report.Pauses = &presence.Pauses{s.Name: pause}
-		s.Pauses = problem.PausesOf(o.group.Owners, s.Name, s.PausedAt != nil, noon)
-		if len(s.Pauses) > 0 {
+		o.group.Owners[len(o.group.Owners)-1].report.Pauses = &presence.Pauses{s.Name: pause}
+		s.pauses = pausesOf(o.group.Owners, s.Name, s.PausedAt != nil, noon)
+		if len(s.pauses) > 0 {
 			s.AwaySince = &pause.Since
-			s.Active = false
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package problem
+package status
 
 import (
 	"cmp"
@@ -9,12 +9,12 @@ import (
 
 // lockHolderProblems reports the sessions that hold locks of g, but are not workers.
 func (g *Group) lockHolderProblems() []Problem {
-	namedByOutage := g.Down && g.BlockedBy != nil
-	if len(g.LockHolders) == 0 || namedByOutage {
+	namedByOutage := g.isDown() && g.BlockedBy != nil
+	if len(g.lockHolders) == 0 || namedByOutage {
 		return nil
 	}
 	return []Problem{{
-		Kind:  KindStuck,
+		Kind:  ProblemStuck,
 		Group: g.Name,
 		Title: "A session that is not a worker holds a lock of " + g.displayName(),
 		Text: g.describeLockHolders() + " Events can wait for such a lock, and restarting a worker does not help. " +
@@ -25,7 +25,7 @@ func (g *Group) lockHolderProblems() []Problem {
 
 func (g *Group) describeLockHolders() string {
 	var sentences []string
-	for _, h := range g.LockHolders {
+	for _, h := range g.lockHolders {
 		sentences = append(sentences,
 			fmt.Sprintf("Session %d (%s) holds its lock, but is not a worker.", h.PID, cmp.Or(h.Application, h.User)))
 	}
@@ -35,7 +35,7 @@ func (g *Group) describeLockHolders() string {
 // lockHolderRemedy ends all holders, because a pooler spreads a worker's locks over its sessions.
 func (g *Group) lockHolderRemedy() Remedy {
 	var calls []string
-	for _, h := range g.LockHolders {
+	for _, h := range g.lockHolders {
 		calls = append(calls, fmt.Sprintf("pg_terminate_backend(%d)", h.PID))
 	}
 	when := "End that session"
@@ -46,7 +46,7 @@ func (g *Group) lockHolderRemedy() Remedy {
 }
 
 // waitsForLockHolder reports whether such a session explains the late event of s.
-func (f *Facts) waitsForLockHolder(s *Subscriber) bool {
-	return s.Late.Worker == nil &&
-		slices.ContainsFunc(f.Groups, func(g Group) bool { return g.Name == s.Group && len(g.LockHolders) > 0 })
+func (f *facts) waitsForLockHolder(s *SubscriberStatus) bool {
+	return s.late.Worker == nil &&
+		slices.ContainsFunc(f.Groups, func(g Group) bool { return g.Name == s.Group && len(g.lockHolders) > 0 })
 }

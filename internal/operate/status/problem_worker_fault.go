@@ -1,4 +1,4 @@
-package problem
+package status
 
 import (
 	"cmp"
@@ -15,12 +15,12 @@ import (
 	"github.com/outbox/outbox/internal/pg/schema"
 )
 
-// FaultAdvice holds the texts that explain one kind of worker fault to operators. Workers report
-// their current fault to the database (see package presence), and status.Look turns it into a
+// faultAdvice holds the texts that explain one kind of worker fault to operators. Workers report
+// their current fault to the database (see package presence), and [Look] turns it into a
 // [Problem].
-type FaultAdvice struct {
-	kind  Kind
-	State string // a short label for the table of workers
+type faultAdvice struct {
+	kind  ProblemKind
+	state string // a short label for the table of workers
 	title string // the problem's title, after the words "A worker"
 	text  string // the explanation
 	fix   Remedy // the default remedy
@@ -30,32 +30,32 @@ const noRestart = "The worker keeps trying. Do not restart it: that repeats the 
 
 // adviceByFault holds the advice for each known kind of fault. To "mark" an event means to record
 // in the database that it was delivered.
-var adviceByFault = map[presence.FaultKind]FaultAdvice{
+var adviceByFault = map[presence.FaultKind]faultAdvice{
 	presence.Marks: {
-		kind:  KindMarks,
-		State: "cannot mark",
+		kind:  ProblemMarks,
+		state: "cannot mark",
 		title: "cannot mark events",
 		text:  "The database refuses its marks. " + noRestart,
 		fix: Remedy{"Correct the cause. " +
 			"To check the worker's privileges, connect as its role and run", "outbox doctor"},
 	},
 	presence.Audit: {
-		kind:  KindMarks,
-		State: "cannot mark",
+		kind:  ProblemMarks,
+		state: "cannot mark",
 		title: "cannot mark events, because the audit fails",
 		text:  "An event is marked only together with its copy in audit.events. " + noRestart,
 		fix:   thenCheck("Make audit.events accept the copies"),
 	},
 	presence.Hook: {
-		kind:  KindMarks,
-		State: "cannot mark",
+		kind:  ProblemMarks,
+		state: "cannot mark",
 		title: "cannot mark events, because OnPublished fails",
 		text:  "An event is marked only if that hook of your service succeeds. " + noRestart,
 		fix:   thenCheck("Correct the cause that the log line settle_failing gives"),
 	},
 	presence.LockedEvent: {
-		kind:  KindMarks,
-		State: "cannot mark",
+		kind:  ProblemMarks,
+		state: "cannot mark",
 		title: "cannot mark a locked event",
 		text:  "PostgreSQL does not show which transaction holds this row lock. " + noRestart,
 		fix: Remedy{
@@ -65,66 +65,66 @@ var adviceByFault = map[presence.FaultKind]FaultAdvice{
 		},
 	},
 	presence.Fetches: {
-		kind:  KindWorker,
-		State: "cannot fetch",
+		kind:  ProblemWorker,
+		state: "cannot fetch",
 		title: "cannot fetch events",
 		text:  "Its events wait. The worker keeps trying, so a restart does not help.",
 		fix: Remedy{"Correct the cause. " +
 			"To check the worker's privileges, connect as its role and run", "outbox doctor"},
 	},
 	presence.Copy: {
-		kind:  KindWorker,
-		State: "waits in a copy",
+		kind:  ProblemWorker,
+		state: "waits in a copy",
 		title: "waits, because this is a copy of production",
 		text:  "It continues by itself afterwards.",
 		fix:   thenCheck("Find out which of the two applies, as " + manual.URL + "neon.md#branches explains"),
 	},
 	presence.PoolFull: {
-		kind:  KindWorker,
-		State: "pool is full",
+		kind:  ProblemWorker,
+		state: "pool is full",
 		title: "waits, because its connection pool is full",
 		text: "The database answers, but handlers wait for a connection of that process. " +
 			"They use no attempts.",
 		fix: thenCheck("Free the connections that the service holds, or enlarge its pool"),
 	},
 	presence.SlowLogin: {
-		kind:  KindWorker,
-		State: "logs in slowly",
+		kind:  ProblemWorker,
+		state: "logs in slowly",
 		title: "waits, because a login to the database is slow",
 		text:  "The database answers, but handlers wait for a connection of that process. They use no attempts.",
 		fix:   thenCheck("Check the network, the server's authentication and the pool's hooks"),
 	},
 	presence.NoSession: {
-		kind:  KindWorker,
-		State: "cannot connect",
+		kind:  ProblemWorker,
+		state: "cannot connect",
 		title: "cannot open its session",
 		text:  "It can neither deliver nor take over. The worker keeps trying, so a restart does not help.",
 		fix:   thenCheck("Make its direct address reachable"),
 	},
 	presence.Stalled: {
-		kind:  KindWorker,
-		State: "output stalled",
+		kind:  ProblemWorker,
+		state: "output stalled",
 		title: "waits for the reader of its output",
 		text:  "A restart of the worker does not help.",
 		fix:   thenCheck("Make that program read again"),
 	},
 	presence.Unannounced: {
-		kind:  KindDegraded,
-		State: "polls",
+		kind:  ProblemDegraded,
+		state: "polls",
 		title: "is degraded: publishers do not notify",
 		text:  "It finds events by polling, which adds latency.",
 		fix:   Remedy{"Check the trigger", "outbox doctor"},
 	},
 	presence.Polling: {
-		kind:  KindDegraded,
-		State: "polls",
+		kind:  ProblemDegraded,
+		state: "polls",
 		title: "is degraded: notifications do not arrive",
 		text:  "It finds events by polling, which adds latency.",
 		fix:   Remedy{"Check its direct address. On its host and with its settings, run", "outbox doctor"},
 	},
 	presence.Clock: {
-		kind:  KindDegraded,
-		State: "wrong clock",
+		kind:  ProblemDegraded,
+		state: "wrong clock",
 		title: "has a wrong clock",
 		text:  "It still delivers.",
 		fix:   Remedy{"On its host, run", "timedatectl set-ntp true"},
@@ -132,44 +132,44 @@ var adviceByFault = map[presence.FaultKind]FaultAdvice{
 }
 
 // unknownFault is the advice for a kind of fault that only a newer release knows.
-var unknownFault = FaultAdvice{
-	kind:  KindWorker,
-	State: "has a fault",
+var unknownFault = faultAdvice{
+	kind:  ProblemWorker,
+	state: "has a fault",
 	title: "reports a fault",
 	text:  "This build does not know that kind of fault.",
 	fix:   thenCheck("Read the worker's log"),
 }
 
-// Advice returns the advice on the worker's fault. Its kind is empty if there is no fault.
-func (w Worker) Advice() FaultAdvice {
-	if w.Report.Fault.Kind == "" {
-		return FaultAdvice{}
+// advice returns the advice on the worker's fault. Its kind is empty if there is no fault.
+func (w Session) advice() faultAdvice {
+	if w.report.Fault.Kind == "" {
+		return faultAdvice{}
 	}
-	return cmp.Or(adviceByFault[w.Report.Fault.Kind], unknownFault)
+	return cmp.Or(adviceByFault[w.report.Fault.Kind], unknownFault)
 }
 
-// IsHalted reports whether the worker has a fault that blocks delivery.
-func (w Worker) IsHalted() bool {
-	kind := w.Advice().kind
-	return kind == KindMarks || kind == KindWorker
+// isHalted reports whether the worker has a fault that blocks delivery.
+func (w Session) isHalted() bool {
+	kind := w.advice().kind
+	return kind == ProblemMarks || kind == ProblemWorker
 }
 
 // faultProblems returns one problem for each kind of fault that the workers of g report.
-func (f *Facts) faultProblems(g *Group) (problems []Problem) {
-	var faulty []Worker
+func (f *facts) faultProblems(g *Group) (problems []Problem) {
+	var faulty []Session
 	for _, w := range g.Owners {
-		if !w.Frozen { // The report of a frozen worker is out of date.
-			faulty = append(faulty, w)
+		if !w.isFrozen() { // The report of a frozen worker is out of date.
+			faulty = append(faulty, w.Session)
 		}
 	}
 	faulty = append(faulty, g.StandingBy...)
-	faulty = slices.DeleteFunc(faulty, func(s Worker) bool { return s.Report.Fault.Reason == "" || f.explains(s.Report.Fault) })
+	faulty = slices.DeleteFunc(faulty, func(s Session) bool { return s.report.Fault.Reason == "" || f.explains(s.report.Fault) })
 
 	for len(faulty) > 0 {
 		first := faulty[0]
 		before := len(faulty)
-		faulty = slices.DeleteFunc(faulty, func(s Worker) bool {
-			return s.Report.Fault.Kind == first.Report.Fault.Kind
+		faulty = slices.DeleteFunc(faulty, func(s Session) bool {
+			return s.report.Fault.Kind == first.report.Fault.Kind
 		})
 		others := before - len(faulty) - 1
 		problems = append(problems, f.faultProblem(g, first, others))
@@ -179,7 +179,7 @@ func (f *Facts) faultProblems(g *Group) (problems []Problem) {
 
 // explains reports whether fault needs no problem of its own: it is either deliberate, or the
 // symptom of a database incident that is already reported.
-func (f *Facts) explains(fault presence.Fault) bool {
+func (f *facts) explains(fault presence.Fault) bool {
 	if fault.Kind == presence.Unannounced {
 		return f.TwoPhase
 	}
@@ -198,13 +198,13 @@ func (f *Facts) explains(fault presence.Fault) bool {
 
 // faultProblem describes the fault of worker. others is the number of other replicas that report
 // the same kind of fault.
-func (f *Facts) faultProblem(g *Group, worker Worker, others int) Problem {
-	advice := worker.Advice()
+func (f *facts) faultProblem(g *Group, worker Session, others int) Problem {
+	advice := worker.advice()
 	subject := "A worker "
 	if g.Name != "" {
 		subject = "A worker of " + g.displayName() + " "
 	}
-	text := fmt.Sprintf("The worker %s reports: %s. %s", worker.location(), worker.Report.Fault.Reason, advice.text)
+	text := fmt.Sprintf("The worker %s reports: %s. %s", worker.location(), worker.report.Fault.Reason, advice.text)
 	if others > 0 {
 		text += fmt.Sprintf(" %d of the other replicas report the same.", others)
 	}
@@ -218,14 +218,14 @@ func (f *Facts) faultProblem(g *Group, worker Worker, others int) Problem {
 
 	isOnlyOwner := len(g.Owners) == 1 && g.Owners[0].PID == worker.PID
 	switch {
-	case !worker.IsHalted():
+	case !worker.isHalted():
 		p.setHolds(states.Number{})
 	case isOnlyOwner && g.Lacks.N > 0:
 		p.setHolds(g.Lacks)
 	}
 
-	switch kind := worker.Report.Fault.Kind; {
-	case worker.Report.Fault.SQLState == errtext.ReadOnlyTransaction:
+	switch kind := worker.report.Fault.Kind; {
+	case worker.report.Fault.SQLState == errtext.ReadOnlyTransaction:
 		p.Remedies = []Remedy{reconnectRemedy(worker)}
 	case kind == presence.Audit:
 		p.Remedies = auditRemedies(worker, advice.fix)
@@ -239,7 +239,7 @@ func (f *Facts) faultProblem(g *Group, worker Worker, others int) Problem {
 
 // reconnectRemedy is the remedy for sessions that are still read-only, because they began under a
 // read-only default that has since been removed.
-func reconnectRemedy(worker Worker) Remedy {
+func reconnectRemedy(worker Session) Remedy {
 	const reconnect = "A pooler keeps sessions that began read-only. Let it reconnect (PgBouncer: RECONNECT)"
 	if worker.User == "" {
 		return thenCheck(reconnect)
@@ -253,8 +253,8 @@ func reconnectRemedy(worker Worker) Remedy {
 
 // auditRemedies returns a specific remedy for a failing insert into audit.events, or general if the
 // cause is not recognised.
-func auditRemedies(worker Worker, general Remedy) []Remedy {
-	fault := worker.Report.Fault
+func auditRemedies(worker Session, general Remedy) []Remedy {
+	fault := worker.report.Fault
 	switch {
 	case fault.SQLState == errtext.UndefinedTable:
 		return []Remedy{{

@@ -1,13 +1,12 @@
-package problem_test
+package status
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/operate/problem"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -18,11 +17,11 @@ import (
 // noon is the time of every diagnosis.
 var noon = time.Date(2030, 5, 6, 12, 0, 0, 0, time.UTC)
 
-// outbox describes the situation that status.Look finds.
+// outbox describes the situation that [Look] finds.
 type outbox struct {
-	*problem.Facts
-	group  problem.Group // the group that an example is about; Facts.Groups has any others
-	lastID int64         // of the events that the example has added
+	*facts
+	group  Group // the group that an example is about; facts.Groups has any others
+	lastID int64 // of the events that the example has added
 }
 
 // fact changes an outbox. The facts in this file serve several topics.
@@ -30,53 +29,59 @@ type fact func(*outbox)
 
 // healthyOutbox has the group shop, with the subscriber mail and the worker on web-1.
 func healthyOutbox() *outbox {
-	o := &outbox{Facts: problem.NewFacts()}
+	o := &outbox{facts: newFacts()}
 	o.Counter = &states.Counter{Roster: &states.Roster{}, PerSubscriber: make(map[string]*states.Counts)}
 	o.At = noon
 	o.SchemaVersion = schema.Latest
 	o.Notify = "gated"
 	o.IDs = eventsdb.EventIDRangeRow{FirstID: 1, LastID: 100}
-	o.TimeLeft = func(string, int) (time.Duration, bool) { return 0, false }
-	o.group = problem.Group{Name: "shop", Owners: []problem.Worker{workerOn(1)}, Partitions: pgnames.Partitions}
+	o.Rates = &Rates{schedules: make(map[string]inspect.RetrySchedule)}
+	o.group = groupOf("shop", workerOn(1))
 	subscriber("mail")(o)
 	return o
 }
 
+func groupOf(name string, worker Owner) Group {
+	return Group{GroupWorkers: GroupWorkers{Name: name, Owners: []Owner{worker}}}
+}
+
 // workerOn returns the worker on the host web-N. It has the process id 10N and the session 20N.
-func workerOn(n int) problem.Worker {
-	w := problem.Worker{PID: int32(200 + n), User: "app", Partitions: pgnames.Partitions, Subscribers: []string{"mail"}}
-	w.Report.Process = presence.Process{Host: fmt.Sprint("web-", n), ID: 100 + n}
+func workerOn(n int) Owner {
+	w := Owner{Session: Session{PID: int32(200 + n), User: "app"}, Partitions: pgnames.Partitions, sessionAge: time.Hour}
+	w.report.Subscribers = "mail"
+	w.report.Process = presence.Process{Host: fmt.Sprint("web-", n), ID: 100 + n}
 	return w
 }
 
-func (o *outbox) mail() *problem.Subscriber { return &o.group.Subscribers[0] }
-func (o *outbox) worker() *problem.Worker   { return &o.group.Owners[0] }
+func (o *outbox) mail() *SubscriberStatus { return &o.group.Subscribers[0] }
+func (o *outbox) worker() *Owner          { return &o.group.Owners[0] }
 
-// facts applies g to a healthy outbox, and sums the groups up as package admin does.
-func (g given) facts() *problem.Facts {
+// facts applies g to a healthy outbox, and sums the groups up as [Look] does.
+func (g given) facts() *facts {
 	o := healthyOutbox()
 	for _, apply := range g {
 		apply(o)
 	}
 	o.Groups = append(o.Groups, o.group)
-	o.NobodyDelivers = true
 	for _, group := range o.Groups {
 		o.Subscribers = append(o.Subscribers, group.Subscribers...)
-		o.Owners = append(o.Owners, group.Owners...)
-		o.Grouped = o.Grouped || group.Name != ""
-		o.HasStandby = o.HasStandby || len(group.StandingBy) > 0
-		o.NobodyDelivers = o.NobodyDelivers && group.Down
+		o.Workers.Owners = append(o.Workers.Owners, group.Owners...)
+		o.Workers.StandingBy = append(o.Workers.StandingBy, group.StandingBy...)
 	}
-	return o.Facts
+	return o.facts
 }
 
-func (g given) diagnose() *problem.Report { return g.facts().Diagnose() }
+func (g given) diagnose() *Overview {
+	f := g.facts()
+	f.diagnose()
+	return f.Overview
+}
 
 // Groups and subscribers.
 
 func subscriber(name string) fact {
 	return func(o *outbox) {
-		s := problem.Subscriber{Name: groups.Stored(o.group.Name, name), Group: o.group.Name, Active: true}
+		s := SubscriberStatus{Name: groups.Stored(o.group.Name, name), Group: o.group.Name}
 		o.group.Subscribers = append(o.group.Subscribers, s)
 		row := eventsdb.KnownSubscribersRow{Name: s.Name, GroupName: s.Group, Registered: true}
 		o.Members = append(o.Members, &states.Member{KnownSubscribersRow: row})
@@ -86,7 +91,7 @@ func subscriber(name string) fact {
 
 // firstDay is an outbox on which no worker has registered.
 func firstDay(o *outbox) {
-	o.group = problem.Group{Down: true}
+	o.group = Group{}
 	o.Members = nil
 }
 
@@ -100,16 +105,16 @@ func unnamedGroup(o *outbox) {
 
 // adopted is a table that only the service's own poller reads.
 func adopted(o *outbox) {
-	o.group = problem.Group{OwnPoller: true}
+	o.group = Group{OwnPoller: true}
 	o.Members = nil
 	subscriber(groups.OwnPoller)(o)
-	o.group.Subscribers[0].OwnPoller = true
+	o.group.Subscribers[0].ownPoller = true
 }
 
 // otherGroup adds the group search, with the worker on web-9 and facts about its sessions.
 func otherGroup(facts ...fact) fact {
 	return func(o *outbox) {
-		other := &outbox{group: problem.Group{Name: "search", Owners: []problem.Worker{workerOn(9)}}}
+		other := &outbox{group: groupOf("search", workerOn(9))}
 		for _, apply := range facts {
 			apply(other)
 		}
@@ -119,7 +124,6 @@ func otherGroup(facts ...fact) fact {
 
 func down(o *outbox) {
 	o.group.Owners = nil
-	o.group.Down = true
 }
 
 func betweenRuns(o *outbox) {
@@ -129,47 +133,41 @@ func betweenRuns(o *outbox) {
 }
 
 func nextRunIn(d time.Duration) fact {
-	return func(o *outbox) { o.group.LastRun.NextBy = noon.Add(d) }
+	return func(o *outbox) { o.group.lastRun.NextBy = noon.Add(d) }
 }
 
 func partlyServed(o *outbox) {
-	o.group.PartlyServed = true
-	o.group.Partitions = 40
 	o.worker().Partitions = 40
 }
 
 func paused(o *outbox) {
 	o.mail().PausedAt = new(noon.Add(-time.Hour))
-	o.mail().Active = false
 }
 
 func breakerOpen(o *outbox) {
 	o.mail().AwaySince = new(noon.Add(-time.Minute))
 	o.mail().Reason = "503 Service\n  Unavailable"
-	o.mail().Active = false
 }
 
 func missing(o *outbox) {
 	o.mail().Missing = true
-	o.mail().Active = false
 }
 
 // Workers.
 
 func replica(o *outbox)       { o.group.Owners = append(o.group.Owners, workerOn(2)) }
-func standby(o *outbox)       { o.group.StandingBy = append(o.group.StandingBy, workerOn(3)) }
-func withoutReport(o *outbox) { o.worker().Report = presence.Report{} }
-func stopping(o *outbox)      { o.worker().Report.Stop = presence.Stop{Calls: 2, By: noon.Add(time.Minute)} }
+func standby(o *outbox)       { o.group.StandingBy = append(o.group.StandingBy, workerOn(3).Session) }
+func withoutReport(o *outbox) { o.worker().report = presence.Report{} }
+func stopping(o *outbox)      { o.worker().report.Stop = presence.Stop{Calls: 2, By: noon.Add(time.Minute)} }
 
 func frozen(o *outbox) {
-	o.worker().Frozen = true
 	o.worker().Silent = 30 * time.Second
 }
 
 // canary is a standby that also has the subscriber refunds.
 func canary(o *outbox) {
-	w := workerOn(3)
-	w.Subscribers = append(slices.Clone(o.worker().Subscribers), "refunds")
+	w := workerOn(3).Session
+	w.report.Subscribers = o.worker().report.Subscribers + "\nrefunds"
 	o.group.StandingBy = append(o.group.StandingBy, w)
 	o.group.Differing = append(o.group.Differing, w)
 }
@@ -197,19 +195,19 @@ func event7DueFor(d time.Duration) states.EventTime { return states.EventTime{ID
 
 // lateWithoutWorker is an event of mail that has waited for ten minutes in an unserved partition.
 func lateWithoutWorker(o *outbox) {
-	o.mail().Late = &problem.LateEvent{EventTime: event7DueFor(10 * time.Minute), Partition: 5}
+	o.mail().late = &lateEvent{EventTime: event7DueFor(10 * time.Minute), Partition: 5}
 }
 
 // late is such an event in a partition of the worker on web-1.
 func late(o *outbox) {
 	lateWithoutWorker(o)
-	o.mail().Late.Worker = o.worker()
+	o.mail().late.Worker = o.worker()
 }
 
 // stuck is a late event while no handler call returns.
 func stuck(o *outbox) {
 	late(o)
-	o.mail().Late.Stuck = true
+	o.mail().late.Stuck = true
 }
 
 // The database.

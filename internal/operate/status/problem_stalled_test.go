@@ -1,4 +1,4 @@
-package problem_test
+package status
 
 import (
 	"testing"
@@ -10,7 +10,7 @@ import (
 
 func TestGroupIsDown(t *testing.T) {
 	t.Parallel()
-	gatesPublishedAt := func(o *outbox) { o.group.GatesPublishedAt = true }
+	gatesPublishedAt := func(o *outbox) { o.group.gatesPublishedAt = true }
 	crmIsFurtherBehind := func(o *outbox) {
 		subscriber("crm")(o)
 		o.group.Subscribers[1].Lacks.N = 9
@@ -58,7 +58,6 @@ func TestStalledWorkers(t *testing.T) {
 	replicaWithTen := func(o *outbox) {
 		replica(o)
 		o.group.Owners[1].Partitions = 10
-		o.group.Partitions += 10
 	}
 	examples{
 		"a silent worker's session is to be ended": {
@@ -79,7 +78,7 @@ func TestStalledWorkers(t *testing.T) {
 
 func TestLaggingSubscriber(t *testing.T) {
 	t.Parallel()
-	processOne := func(o *outbox) { o.worker().Report.ID = 1 }
+	processOne := func(o *outbox) { o.worker().report.ID = 1 }
 	backfilling := func(o *outbox) { o.mail().Started = new(0.4) }
 	examples{
 		"a slow handler needs no restart": {
@@ -94,7 +93,7 @@ func TestLaggingSubscriber(t *testing.T) {
 			given{lateWithoutWorker}, "slow", says{"No replica serves its partition, 5", "!handler"},
 		},
 		"a worker that the role cannot see may hang": {
-			given{late, func(o *outbox) { o.mail().Late.Worker.Hidden = true }}, "slow", says{"may hang…pg_monitor"},
+			given{late, func(o *outbox) { o.mail().late.Worker.sessionAge = -1 }}, "slow", says{"may hang…pg_monitor"},
 		},
 		"a hung handler's process is stopped, then killed, and only on its host": {
 			given{stuck},
@@ -122,7 +121,7 @@ func TestLaggingSubscriber(t *testing.T) {
 // Advice on a symptom, such as a restart, would repeat events and leave the cause.
 func TestCausesHideTheirSymptoms(t *testing.T) {
 	t.Parallel()
-	holder := lockHolder(31, "psql")
+	holder := holdsLock(31, "psql")
 	examples{
 		"a lock explains a lag":                       {given{stuck, lockedEvent}, "locked", nil},
 		"a read-only database explains a lag":         {given{stuck, readOnly}, "read_only", nil},
@@ -153,8 +152,8 @@ func TestCausesHideTheirSymptoms(t *testing.T) {
 func TestStandbyServerExplainsEveryLag(t *testing.T) {
 	t.Parallel()
 	facts := given{stuck, standbyServer}.facts()
-	facts.Diagnose()
-	if !facts.Subscribers[0].Late.Explained {
+	facts.diagnose()
+	if !facts.Subscribers[0].late.Explained {
 		t.Error("Explained = false, want true: a standby cannot tell that a subscriber is stuck")
 	}
 }

@@ -1,4 +1,4 @@
-package problem
+package status
 
 import (
 	"fmt"
@@ -9,32 +9,32 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
-// WorkerPause is a pause that a subscriber's receiver has requested from one worker.
-type WorkerPause struct {
+// workerPause is a pause that a subscriber's receiver has requested from one worker.
+type workerPause struct {
 	presence.Pause
-	Worker Worker
+	Worker Owner
 }
 
-// PausesOf returns the pauses that the workers report for a subscriber, the longest first. It
+// pausesOf returns the pauses that the workers report for a subscriber, the longest first. It
 // leaves out those that have ended by now. byOperator is true if an operator has paused the
 // subscriber.
-func PausesOf(workers []Worker, subscriber string, byOperator bool, now time.Time) (pauses []WorkerPause) {
+func pausesOf(workers []Owner, subscriber string, byOperator bool, now time.Time) (pauses []workerPause) {
 	for _, w := range workers {
-		if w.Report.Pauses == nil || w.Frozen { // A frozen worker's report is out of date.
+		if w.report.Pauses == nil || w.isFrozen() { // A frozen worker's report is out of date.
 			continue
 		}
-		pause := (*w.Report.Pauses)[subscriber]
+		pause := (*w.report.Pauses)[subscriber]
 		resumed := pause.EndsOnResume && !byOperator
 		if pause.Until.After(now) && !resumed {
-			pauses = append(pauses, WorkerPause{pause, w})
+			pauses = append(pauses, workerPause{pause, w})
 		}
 	}
-	slices.SortStableFunc(pauses, func(a, b WorkerPause) int { return b.Until.Compare(a.Until) })
+	slices.SortStableFunc(pauses, func(a, b workerPause) int { return b.Until.Compare(a.Until) })
 	return pauses
 }
 
-// EndPause returns the remedy for a pause that a subscriber's receiver has requested.
-func EndPause(subscriber string) Remedy {
+// endPause returns the remedy for a pause that a subscriber's receiver has requested.
+func endPause(subscriber string) Remedy {
 	name := words.ShellArgument(subscriber)
 	return Remedy{
 		When:    "If the receiver is ready sooner, pause the subscriber and resume it",
@@ -43,14 +43,14 @@ func EndPause(subscriber string) Remedy {
 }
 
 // receiverPauseProblem describes the pauses that the receiver of s has requested.
-func (f *Facts) receiverPauseProblem(s *Subscriber) Problem {
-	text := "Its receiver " + describeResponse(s.Pauses[0].Status) + ", and asked for a pause."
-	for _, p := range s.Pauses {
+func (f *facts) receiverPauseProblem(s *SubscriberStatus) Problem {
+	text := "Its receiver " + describeResponse(s.pauses[0].Status) + ", and asked for a pause."
+	for _, p := range s.pauses {
 		text += fmt.Sprintf(" The worker %s does not call it until %s.", p.Worker.location(), words.Clock(p.Until, f.At))
 	}
 	text += " Its events wait, and use up no attempts. A retry does not end the pause."
 
-	p := f.subscriberProblem(s, KindAway, "is paused by its receiver", text, listRetrying(s), EndPause(s.Name))
+	p := f.subscriberProblem(s, ProblemAway, "is paused by its receiver", text, listRetrying(s), endPause(s.Name))
 	for _, class := range f.classifyFailures() {
 		if class.subscriber == s.Name {
 			p.Errors = append(p.Errors, class.errors...)
@@ -60,7 +60,7 @@ func (f *Facts) receiverPauseProblem(s *Subscriber) Problem {
 	return p
 }
 
-func listRetrying(s *Subscriber) Remedy {
+func listRetrying(s *SubscriberStatus) Remedy {
 	return Remedy{"To see the refused events", "outbox events list --state retrying" + words.Flag("subscriber", s.Name)}
 }
 
@@ -69,7 +69,7 @@ const longDelay = 10 * time.Second
 
 // postponement describes the events that the receiver of s has postponed one by one, as with 503
 // and Retry-After. It returns nothing if there are none, or one of them is due soon.
-func (f *Facts) postponement(s *Subscriber) (text string, remedies []Remedy) {
+func (f *facts) postponement(s *SubscriberStatus) (text string, remedies []Remedy) {
 	var first time.Time
 	for _, d := range f.failures {
 		isEarlier := first.IsZero() || d.NextRetry.At.Before(first)

@@ -1,4 +1,4 @@
-package problem_test
+package status
 
 import (
 	"testing"
@@ -13,7 +13,7 @@ import (
 func TestVerdict(t *testing.T) {
 	t.Parallel()
 	empty := func(o *outbox) { o.IDs = eventsdb.EventIDRangeRow{} }
-	justPublished := func(o *outbox) { o.PublishedRate = 3 }
+	justPublished := func(o *outbox) { o.Rates.Published[RateMinutes-1] = 3 }
 	dueFor := func(d time.Duration) fact { return func(o *outbox) { o.Total.LongestDue = event7DueFor(d) } }
 	examples{
 		"an outbox without a problem is healthy": {
@@ -67,7 +67,7 @@ func TestVerdict(t *testing.T) {
 
 func TestNobodyDelivers(t *testing.T) {
 	t.Parallel()
-	activeAtEleven := func(o *outbox) { o.LastActiveAt = noon.Add(-time.Hour) }
+	activeAtEleven := func(o *outbox) { o.Rates.LastAt = noon.Add(-time.Hour) }
 	examples{
 		"on the first day there is no program to start again": {
 			given{firstDay},

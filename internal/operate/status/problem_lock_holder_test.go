@@ -1,33 +1,31 @@
-package problem_test
+package status
 
 import (
 	"testing"
-
-	"github.com/outbox/outbox/internal/operate/problem"
 )
 
-// lockHolder is a session that holds one of the group's locks, but is not a worker.
-func lockHolder(pid int32, application string) fact {
+// holdsLock is a session that holds one of the group's locks, but is not a worker.
+func holdsLock(pid int32, application string) fact {
 	return func(o *outbox) {
-		o.group.LockHolders = append(o.group.LockHolders, problem.Worker{PID: pid, Application: application, User: "ada"})
+		o.group.lockHolders = append(o.group.lockHolders, Session{PID: pid, Application: application, User: "ada"})
 	}
 }
 
 func TestLockHolders(t *testing.T) {
 	t.Parallel()
 	lockedOut := func(o *outbox) {
-		lockHolder(31, "psql")(o)
-		o.group.BlockedBy = &o.group.LockHolders[0]
-		o.BlockedBy = o.group.BlockedBy
+		holdsLock(31, "psql")(o)
+		o.group.BlockedBy = &o.group.lockHolders[0]
+		o.Workers.BlockedBy = o.group.BlockedBy
 	}
 	examples{
 		"a session that is not a worker is to be ended": {
-			given{lockHolder(31, "psql")},
+			given{holdsLock(31, "psql")},
 			"stuck",
 			says{"holds a lock of group shop: Session 31 (psql)", "1. End that session: `SELECT pg_terminate_backend(31);`"},
 		},
 		"one statement ends all holders": {
-			given{lockHolder(31, "psql"), lockHolder(32, "")},
+			given{holdsLock(31, "psql"), holdsLock(32, "")},
 			"stuck",
 			says{"Session 32 (ada)", "End those sessions: `SELECT pg_terminate_backend(31), pg_terminate_backend(32);`"},
 		},
@@ -42,7 +40,7 @@ func TestLockHolders(t *testing.T) {
 			says{"session 31 (psql, user ada)…SELECT pg_terminate_backend(31);\n", "!program again"},
 		},
 		"a holder that has not caused the outage is a second problem": {
-			given{down, lockHolder(31, "psql")}, "down stuck", nil,
+			given{down, holdsLock(31, "psql")}, "down stuck", nil,
 		},
 		"a holder is reported before it makes a cron job miss its run": {
 			given{betweenRuns, lockedOut}, "stuck", nil,

@@ -1,4 +1,4 @@
-package problem_test
+package status
 
 import (
 	"fmt"
@@ -13,7 +13,7 @@ import (
 func deadLetters(n int64, subscriber, lastError string) fact {
 	return func(o *outbox) {
 		o.Total.Dead += n
-		o.Dead = append(o.Dead, eventsdb.DeadEventsRow{Subscriber: subscriber, Error: lastError, Events: n, LastID: 7})
+		o.NewestDead = append(o.NewestDead, eventsdb.DeadEventsRow{Subscriber: subscriber, Error: lastError, Events: n, LastID: 7})
 	}
 }
 
@@ -21,7 +21,7 @@ func deadLetters(n int64, subscriber, lastError string) fact {
 func unclaimed(eventType string) fact {
 	return func(o *outbox) {
 		deadLetters(1, "", fmt.Sprintf("nobody wants %q", eventType))(o)
-		o.Dead[len(o.Dead)-1].Unclaimed = true
+		o.NewestDead[len(o.NewestDead)-1].Unclaimed = true
 	}
 }
 
@@ -95,7 +95,7 @@ func withdrawn(n int, subscriber, lastError string) fact {
 	return func(o *outbox) {
 		deadLetters(int64(n), subscriber, lastError)(o)
 		for range n {
-			o.Withdrawn = append(o.Withdrawn, states.Delivery{Subscriber: subscriber, LastError: lastError})
+			o.WithdrawnDead = append(o.WithdrawnDead, states.Delivery{Subscriber: subscriber, LastError: lastError})
 		}
 	}
 }

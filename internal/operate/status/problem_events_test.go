@@ -1,4 +1,4 @@
-package problem_test
+package status
 
 import (
 	"fmt"
@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/operate/problem"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/schema"
 	"github.com/outbox/outbox/sink"
@@ -69,7 +69,7 @@ func fails(n int, lastError string, details ...detail) fact {
 			counted.NextRetry = states.EventTime{ID: counted.FirstID, At: *f.NextRetryAt}
 		}
 		o.lastID += counted.Events + counted.Held
-		o.RecordFailures(counted)
+		o.recordFailures(counted)
 	}
 }
 
@@ -211,7 +211,7 @@ func TestAtMostFiveProblemsOfFailures(t *testing.T) {
 func TestDeadLetterForecast(t *testing.T) {
 	t.Parallel()
 	hourly := func(o *outbox) { // five attempts
-		o.TimeLeft = func(_ string, used int) (time.Duration, bool) { return time.Duration(4-used) * time.Hour, true }
+		o.Rates.schedules[""] = inspect.RetrySchedule{Attempts: 5, Delays: []time.Duration{time.Hour}}
 	}
 	examples{
 		"the event that first runs out of attempts gives the time": {
@@ -286,7 +286,7 @@ func TestErrorPattern(t *testing.T) {
 		"the 100th byte counts":    {long + "y", long + "z", false},
 		"later bytes vary":         {long + "xy", long + "xz", true},
 	} {
-		if got := problem.ErrorPattern(c.a) == problem.ErrorPattern(c.b); got != c.similar {
+		if got := errorPattern(c.a) == errorPattern(c.b); got != c.similar {
 			t.Errorf("%q is similar to %q = %t, want %t: %s", c.a, c.b, got, c.similar, rule)
 		}
 	}
@@ -315,13 +315,13 @@ func TestPausedSubscriber(t *testing.T) {
 }
 
 func overdue(o *outbox) {
-	o.Overdue.N = 2
-	o.FirstDue = noon.Add(-5 * time.Minute)
+	o.Scheduled.Overdue.N = 2
+	o.Scheduled.FirstDue = noon.Add(-5 * time.Minute)
 }
 
 func TestOverdueScheduledEvents(t *testing.T) {
 	t.Parallel()
-	rejected := func(o *outbox) { o.ScheduledError = "violates\n no_reminders" }
+	rejected := func(o *outbox) { o.Scheduled.sampleError = "violates\n no_reminders" }
 	examples{
 		"beside a worker, its log has the cause": {
 			given{overdue},

@@ -1,4 +1,0 @@
-package problem
-
-// Phrases returns the pieces of an error that a filter may quote.
-var Phrases = phrases
