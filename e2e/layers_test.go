@@ -57,9 +57,10 @@ var parts = map[string]map[string]part{
 		"demo/standalone": {imports: []string{"demo/shop"}},
 
 		"catalogue":  commandPart(),
+		"change":     commandPart("events", "retention"),
 		"demo":       commandPart("httpserve", "demo/shop"),
 		"doctor":     commandPart(),
-		"events":     commandPart("retention"),
+		"events":     commandPart(),
 		"httpserve":  commandPart(),
 		"migrate":    commandPart(),
 		"publish":    commandPart(),
@@ -69,7 +70,7 @@ var parts = map[string]map[string]part{
 		"scheduled":  commandPart(),
 		"sinks":      commandPart(),
 		"status":     commandPart(),
-		"subscriber": commandPart("events", "status"),
+		"subscriber": commandPart("change", "events", "status"),
 		"tail":       commandPart("events"),
 	},
 }

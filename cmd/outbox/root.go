@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/catalogue"
+	"github.com/outbox/outbox/cmd/outbox/internal/change"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/demo"
 	"github.com/outbox/outbox/cmd/outbox/internal/doctor"
@@ -59,8 +60,8 @@ once, and in order per aggregate.`,
 	addSection(root, "Is it healthy, and what happened?",
 		status.NewCommand(app),
 		tail.NewCommand(app),
-		events.NewCommand(app),
-		events.NewDeadCommand(app),
+		events.NewCommand(app, change.EventsCommands(app)...),
+		events.NewDeadCommand(app, change.DeadCommands(app)...),
 		doctor.NewCommand(app),
 		httpserve.NewConsoleCommand(app),
 		catalogue.NewCommand(app),

@@ -10,8 +10,8 @@ import (
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
-// NewCommand returns `outbox events`.
-func NewCommand(app *cli.App) *cobra.Command {
+// NewCommand returns `outbox events`, with the given subcommands that change events.
+func NewCommand(app *cli.App, changing ...*cobra.Command) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:        "events",
 		SuggestFor: []string{"show", "retry", "discard", "resend", "pass", "withdraw"},
@@ -27,13 +27,12 @@ change events take ids or filters, print the number of matches, and ask for conf
   outbox events pass --state unpublished --type Overdue   withdraw mistaken events
   outbox events resend 4711 --subscriber shop/receipts    send a published event once more
   outbox events discard 4711                              delete a dead letter, and keep a copy`,
-	}, newListCommand(app, ""), newShowCommand(app), newRetryCommand(app, ""), newDiscardCommand(app),
-		newResendCommand(app), newPassCommand(app))
+	}, append([]*cobra.Command{newListCommand(app, ""), newShowCommand(app)}, changing...)...)
 }
 
 // NewDeadCommand returns `outbox dead`, a subset of `outbox events` that is limited to dead
-// letters.
-func NewDeadCommand(app *cli.App) *cobra.Command {
+// letters, with the given subcommands that change them.
+func NewDeadCommand(app *cli.App, changing ...*cobra.Command) *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "dead",
 		Short: "List, retry and discard dead letters",
@@ -49,11 +48,11 @@ dead letters of one subscriber.`,
   outbox dead retry --type InvoicePaid                retry all of one type
   outbox dead retry --subscriber billing/analytics    retry all of one subscriber
   outbox dead discard 4711                            delete it, and keep a copy`,
-	}, newListCommand(app, states.Dead), newShowCommand(app), newRetryCommand(app, states.Dead), newDiscardCommand(app))
+	}, append([]*cobra.Command{newListCommand(app, states.Dead), newShowCommand(app)}, changing...)...)
 }
 
-// parseIDs reads the ids of events from a command line.
-func parseIDs(args []string) ([]int64, error) {
+// ParseIDs reads the ids of events from a command line.
+func ParseIDs(args []string) ([]int64, error) {
 	var ids []int64
 	var errs []error
 	for _, arg := range args {

@@ -30,8 +30,8 @@ func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *inspect.Filte
 	complete.Flag(app, cmd, "aggregate", complete.AggregateTypes)
 }
 
-// addFilterFlags adds all filters.
-func addFilterFlags(app *cli.App, cmd *cobra.Command, f *inspect.Filter) {
+// AddFilterFlags adds all filters.
+func AddFilterFlags(app *cli.App, cmd *cobra.Command, f *inspect.Filter) {
 	AddTypeAndAggregateFlags(app, cmd, f)
 	flags := cmd.Flags()
 	AddTextFlag(cmd, &f.ErrorContains, "error-contains", "only if the last error contains this `TEXT`, ignoring case")

@@ -46,7 +46,7 @@ func newListCommand(app *cli.App, state states.State) *cobra.Command {
   outbox events list --data order_id=17                    also published events
   outbox events list --state dead -o json | jq -r '.events[].id'`
 		chosen = AddStateFlag(cmd, states.Unpublished,
-			"only events in this `STATE`: "+joinStates(states.States)+"; a search defaults to all", states.States...)
+			"only events in this `STATE`: "+JoinStates(states.States)+"; a search defaults to all", states.States...)
 	}
 
 	cmd.Long = cmd.Short + `. The oldest event comes first. If an event's state differs between
@@ -59,7 +59,7 @@ of --data, see ` + manual.URL + "console.md#find-the-event"
 
 	var filter inspect.Filter
 	page := states.Page{Limit: 50}
-	addFilterFlags(app, cmd, &filter)
+	AddFilterFlags(app, cmd, &filter)
 	var search search.Query
 	addSearchFlags(cmd, &search)
 	flags := cmd.Flags()
@@ -95,7 +95,7 @@ of --data, see ` + manual.URL + "console.md#find-the-event"
 			p.hint = typeHint(filter.EventType)
 			// Searching other states costs queries, which a script or --watch would repeat.
 			if search.IsZero() && filter.State != states.All && app.Screen().Width > 0 && !flags.Changed("watch") {
-				p.hint, _ = noMatchHint(ctx, conn, filter, filter.State)
+				p.hint, _ = NoMatchHint(ctx, conn, filter, filter.State)
 			}
 			return p, nil
 		},

@@ -5,10 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
@@ -16,55 +14,24 @@ import (
 // distinctStates are the states that together cover all events.
 var distinctStates = []states.State{states.Pending, states.Held, states.Retrying, states.Dead, states.Published}
 
-// noMatchHints returns the lines that explain an empty selection. If the command is one that stops
-// events, they also name the command that stops undelivered ones.
-func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool) string {
-	if s.action.Valid {
-		return deletedHint(ctx, conn, s.action.UUID)
-	}
-	hint, others := noMatchHint(ctx, conn, s.filter, s.states...)
-	if hint == "" {
-		return ""
-	}
-	undelivered := slices.ContainsFunc(others, func(state states.State) bool { return slices.Contains(inspect.UndeliveredStates, state) })
-	if stops && undelivered && !s.withdraws {
-		hint += "\nto withdraw undelivered events, see `outbox events pass --help`, and its --state"
-	}
-	return hint + "\n"
-}
-
-// deletedHint says how to restore an action's events, if the first of them no longer exists. The
-// result only serves a hint, so a failed search gives none.
-func deletedHint(ctx context.Context, conn *pgx.Conn, action uuid.UUID) string {
-	parts, err := inspect.PartsOfAction(ctx, conn, action)
-	if err != nil || len(parts) == 0 {
-		return ""
-	}
-	found, err := inspect.Read(ctx, conn, []int64{parts[0].Event})
-	if err != nil || len(found) > 0 {
-		return ""
-	}
-	return "events of this action have been deleted: see " + manual.URL + "recovery.md#putting-an-event-back\n"
-}
-
-// noMatchHint explains why f has matched no event in the searched states. It also returns the
+// NoMatchHint explains why f has matched no event in the searched states. It also returns the
 // other states in which f matches.
-func noMatchHint(ctx context.Context, conn *pgx.Conn, f inspect.Filter, searched ...states.State) (hint string, others []states.State) {
+func NoMatchHint(ctx context.Context, conn *pgx.Conn, f inspect.Filter, searched ...states.State) (hint string, others []states.State) {
 	f.State = ""
 	if f == (inspect.Filter{}) {
 		return "", nil
 	}
 	others = slices.DeleteFunc(slices.Clone(distinctStates), func(s states.State) bool { return slices.Contains(searched, s) })
-	others = statesWithMatches(ctx, conn, f, others...)
+	others = StatesWithMatches(ctx, conn, f, others...)
 	if len(others) > 0 {
-		return "the filter matches events that are " + joinStates(others), others
+		return "the filter matches events that are " + JoinStates(others), others
 	}
 	return typeHint(f.EventType), nil
 }
 
-// statesWithMatches returns those of the given states in which f matches one of the newest events.
+// StatesWithMatches returns those of the given states in which f matches one of the newest events.
 // The result only serves a hint, so a failed search counts as no match.
-func statesWithMatches(ctx context.Context, conn *pgx.Conn, f inspect.Filter, wanted ...states.State) (matching []states.State) {
+func StatesWithMatches(ctx context.Context, conn *pgx.Conn, f inspect.Filter, wanted ...states.State) (matching []states.State) {
 	for _, state := range wanted {
 		if f.ErrorContains != "" && (state == states.Pending || state == states.Held) {
 			continue // These have no error, and the search would read the whole backlog.
@@ -86,7 +53,7 @@ func typeHint(eventType string) string {
 	return "--type takes one exact name, not a pattern or a list: run the command once for each type"
 }
 
-func joinStates(list []states.State) string {
+func JoinStates(list []states.State) string {
 	var names []string
 	for _, state := range list {
 		names = append(names, string(state))

@@ -54,7 +54,7 @@ withdrawal.`,
 				return cli.UsageErrorf("that is an aggregate: `outbox events list --state all --aggregate %s`",
 					words.Shell(args[0]))
 			}
-			ids, err := parseIDs(args)
+			ids, err := ParseIDs(args)
 			id = ids[0]
 			return err
 		},

@@ -10,10 +10,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/change"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
-	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	statuscmd "github.com/outbox/outbox/cmd/outbox/internal/status"
@@ -73,7 +73,7 @@ subscriber and then resume it.`,
 // if it is missing.
 func delayNotes(ctx context.Context, app *cli.App, conn *pgx.Conn, name string) string {
 	pauses, err := status.FindReceiverPauses(ctx, conn, states.Part{Subscriber: name})
-	return events.PauseNotes(app, pauses, err) + events.MissingNote(ctx, app, conn, name)
+	return change.PauseNotes(app, pauses, err) + change.MissingNote(ctx, app, conn, name)
 }
 
 // NewCommand returns `outbox subscriber`.
@@ -119,7 +119,7 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 		if err != nil {
 			return err
 		}
-		note := events.SkippedNote(skipped, inspect.Filter{Subscriber: name})
+		note := change.SkippedNote(skipped, inspect.Filter{Subscriber: name})
 		if !dryRun && !yes && screen.IsTerminal(app.Stdin) && screen.IsTerminal(app.Stderr) {
 			confirmed, err := confirmReplay(ctx, app, conn, name, options, note)
 			if !confirmed {

@@ -1,4 +1,4 @@
-package events
+package change
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/actions"
@@ -47,7 +48,7 @@ that has begun can still succeed, and blocks its aggregate: restart the worker i
 	}
 
 	s := &selection{states: []states.State{states.Retrying}, undelivered: true}
-	state := AddStateFlag(cmd, "", "`STATE` is retrying, or one of those above", slices.Concat(inspect.UndeliveredStates, []states.State{states.Dead})...)
+	state := events.AddStateFlag(cmd, "", "`STATE` is retrying, or one of those above", slices.Concat(inspect.UndeliveredStates, []states.State{states.Dead})...)
 	cmd.PreRun = func(*cobra.Command, []string) {
 		s.withdraws = state.Value != "" && state.Value != string(states.Retrying)
 		if s.withdraws {
@@ -83,7 +84,7 @@ func explainPass(ctx context.Context, conn *pgx.Conn, s *selection) (string, err
 	if s.states[0] == states.Dead {
 		return text, nil
 	}
-	if s.states[0] != states.InReplay && len(statesWithMatches(ctx, conn, s.filter, states.InReplay)) > 0 {
+	if s.states[0] != states.InReplay && len(events.StatesWithMatches(ctx, conn, s.filter, states.InReplay)) > 0 {
 		text += "Those of a replay or resend are only taken out of it, so a later replay sends them again.\n"
 	}
 	running, err := runningSubscribers(ctx, conn, s.parts)

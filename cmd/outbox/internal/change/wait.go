@@ -1,4 +1,4 @@
-package events
+package change
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -104,7 +105,7 @@ func failureLines(p inspect.Progress) string {
 		var texts []string
 		for _, l := range e.LackedBy {
 			if l.LastError != "" {
-				texts = append(texts, SubscriberLabel(l.Subscriber)+": "+errtext.WithoutBrokerAddress(l.LastError))
+				texts = append(texts, events.SubscriberLabel(l.Subscriber)+": "+errtext.WithoutBrokerAddress(l.LastError))
 			}
 		}
 		if len(texts) == 0 {

@@ -1,4 +1,4 @@
-package events
+package change
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/actions"
@@ -47,7 +48,7 @@ If one of the given ids has not failed, nothing is changed.`
   outbox events retry --subscriber billing/analytics --state retrying
   outbox events retry --all --yes`
 		s.states = []states.State{states.Retrying, states.Dead}
-		chosen := AddStateFlag(cmd, "", "only events in this state", s.states...)
+		chosen := events.AddStateFlag(cmd, "", "only events in this state", s.states...)
 		cmd.PreRun = func(*cobra.Command, []string) {
 			if chosen.Value != "" {
 				s.states = []states.State{states.State(chosen.Value)}

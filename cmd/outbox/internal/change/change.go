@@ -1,4 +1,4 @@
-package events
+package change
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/complete"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/inspect"
@@ -56,7 +57,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	var yes bool
 	var waiting waitFlags
 	flags := cmd.Flags()
-	addFilterFlags(app, cmd, &s.filter)
+	events.AddFilterFlags(app, cmd, &s.filter)
 	flags.BoolVar(&s.all, "all", false, "select all eligible events, instead of ids or filters")
 	cli.AddYesFlag(cmd, &yes)
 	flags.BoolVar(&s.dryRun, "dry-run", false, "only count the selected events")
@@ -122,7 +123,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 			}
 			return done, app.Printf("would %s %s\n%s", c.verb, s, details)
 		case len(s.parts) == 0:
-			return done, app.Printf("no events match: nothing to do in the state %s\n%s", joinStates(s.states), details)
+			return done, app.Printf("no events match: nothing to do in the state %s\n%s", events.JoinStates(s.states), details)
 		case yes && details != "":
 			if err := app.Printf("%s", details); err != nil {
 				return done, err
@@ -213,7 +214,7 @@ func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f inspect.Filter) (*
 			return nil, nil
 		}
 		if s.Name != "" {
-			unknown.Known = append(unknown.Known, SubscriberLabel(s.Name))
+			unknown.Known = append(unknown.Known, events.SubscriberLabel(s.Name))
 		}
 	}
 	return unknown, nil

@@ -1,4 +1,4 @@
-package events
+package change
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/inspect"
@@ -59,7 +60,7 @@ func otherStatesNote(ctx context.Context, conn *pgx.Conn, s *selection) (string,
 	if len(others) == 0 {
 		return "", nil
 	}
-	return fmt.Sprintf("Matching events that are %s will still be sent: --state unpublished includes them.\n", joinStates(others)), nil
+	return fmt.Sprintf("Matching events that are %s will still be sent: --state unpublished includes them.\n", events.JoinStates(others)), nil
 }
 
 // deadLettersNote counts the ordinary dead letters that match a withdrawal.

@@ -1,4 +1,4 @@
-package events
+package change
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/operate/actions"
@@ -60,11 +61,11 @@ func (s *selection) addActionFlag(cmd *cobra.Command) {
 
 // check parses the ids, and requires either ids or filters.
 func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
-	s.ids, err = parseIDs(args)
+	s.ids, err = events.ParseIDs(args)
 	s.undelivered = s.undelivered && len(args) > 0 && !cmd.Flags().Changed("state")
 	filters := s.filter
 	filters.Subscriber = "" // --subscriber may be combined with ids.
-	err = errors.Join(err, CheckFilter(s.filter))
+	err = errors.Join(err, events.CheckFilter(s.filter))
 	switch {
 	case len(args) > 0 && (s.all || s.action.Valid || filters != inspect.Filter{}):
 		return errors.Join(err, cli.UsageErrorf("give either ids or filters, not both"))
@@ -116,7 +117,7 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 		return s.findUndelivered(ctx, conn)
 	}
 
-	stateErr.State = states.State(joinStates(s.states))
+	stateErr.State = states.State(events.JoinStates(s.states))
 	return stateErr
 }
 
