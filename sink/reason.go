@@ -1,7 +1,9 @@
 package sink
 
 import (
+	"bytes"
 	"cmp"
+	"errors"
 	"html"
 	"regexp"
 
@@ -14,7 +16,11 @@ import (
 // redacted before the text is truncated, so that no partial secret remains.
 func extractReason(body []byte, secrets redact.Secrets) string {
 	text, err := input.Decode(body)
-	if err != nil {
+	// UTF-16, UTF-32 and gzip have a NUL among their first four bytes. A later one is a stray byte
+	// in UTF-8, which must not cost the operator the message.
+	if errors.Is(err, input.ErrNUL) && len(text) >= 4 && bytes.HasPrefix(body, text) {
+		text = body
+	} else if err != nil {
 		return "" // Neither a message nor a secret can be recognised in this encoding.
 	}
 	reason, isJSON := jsonReason(text)
