@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/archiving"
 	"github.com/outbox/outbox/internal/operate/delivery"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -23,14 +24,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/pg/schema"
-)
-
-// Defaults of [ArchiveOptions].
-const (
-	DefaultRetention      = 30 * 24 * time.Hour
-	DefaultArchiveBatch   = 1000
-	DefaultArchivePause   = 100 * time.Millisecond
-	DefaultArchiveTimeout = 30 * time.Second
 )
 
 // maxRecentBatches is how many consecutive batches of recent events end an archive run. A batch
@@ -117,10 +110,10 @@ func (o ArchiveOptions) withDefaults() (ArchiveOptions, error) {
 	if err := values.CheckUnit("Retention", o.Retention); err != nil {
 		return o, err
 	}
-	o.Retention = cmp.Or(o.Retention, DefaultRetention)
-	o.BatchSize = cmp.Or(o.BatchSize, DefaultArchiveBatch)
-	o.Pause = cmp.Or(o.Pause, DefaultArchivePause)
-	o.Timeout = cmp.Or(o.Timeout, DefaultArchiveTimeout)
+	o.Retention = cmp.Or(o.Retention, archiving.DefaultRetention)
+	o.BatchSize = cmp.Or(o.BatchSize, archiving.DefaultBatchSize)
+	o.Pause = cmp.Or(o.Pause, archiving.DefaultPause)
+	o.Timeout = cmp.Or(o.Timeout, archiving.DefaultTimeout)
 	return o, nil
 }
 

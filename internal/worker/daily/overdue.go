@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/archiving"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
@@ -28,13 +29,13 @@ func Overdue(ctx context.Context, db admin.DB, o admin.ArchiveOptions) (overdue 
 	page := eventsdb.ArchiveRangeParams{
 		OnlyLook:    true,
 		After:       math.MinInt64,
-		RetentionUs: cmp.Or(o.Retention, admin.DefaultRetention).Microseconds() + Grace.Microseconds(),
-		PageSize:    admin.DefaultArchiveBatch,
+		RetentionUs: cmp.Or(o.Retention, archiving.DefaultRetention).Microseconds() + Grace.Microseconds(),
+		PageSize:    archiving.DefaultBatchSize,
 	}
 	err = pgsession.Within(ctx, db, pgsession.Writing, func(tx pgx.Tx) error {
 		q := eventsdb.New(pgsession.Statements(tx))
 		// With OnlyLook, this sets the timeouts without taking the archive's lock.
-		_, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: true, TimeoutMs: admin.DefaultArchiveTimeout.Milliseconds()})
+		_, err := q.TryArchive(ctx, eventsdb.TryArchiveParams{OnlyLook: true, TimeoutMs: archiving.DefaultTimeout.Milliseconds()})
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
@@ -23,6 +22,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/archiving"
 	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -82,7 +82,7 @@ var DefaultLimits = Limits{
 	IndexBytes:         64 << 20,
 	IndexBytesPerEntry: 1000,
 	ClockSkew:          10 * time.Second,
-	Retention:          admin.DefaultRetention,
+	Retention:          archiving.DefaultRetention,
 }
 
 func terminateSQL(pid int32) string { return fmt.Sprintf("SELECT pg_terminate_backend(%d);", pid) }

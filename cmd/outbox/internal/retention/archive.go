@@ -15,13 +15,14 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/archiving"
 )
 
 // NewArchiveCommand returns `outbox archive`.
 func NewArchiveCommand(app *cli.App) *cobra.Command {
 	to := CopyFlag{app: app}
 	var requireAudit bool
-	o := admin.ArchiveOptions{Retention: admin.DefaultRetention}
+	o := admin.ArchiveOptions{Retention: archiving.DefaultRetention}
 	cmd := &cobra.Command{
 		Use:   "archive",
 		Short: "Delete events that were delivered long ago",
@@ -65,9 +66,9 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 			app.ReadWorkerVariable(flags, "require-audit", "audit"))
 		// Warn if OUTBOX_RETENTION shortens the retention, because it may be meant only for a
 		// worker.
-		if err == nil && !byFlag && o.Retention < admin.DefaultRetention {
+		if err == nil && !byFlag && o.Retention < archiving.DefaultRetention {
 			app.Warn(fmt.Sprintf("%s shortens the retention from %s to %s; --older-than overrides it",
-				cli.VariableName("retention"), words.Duration(admin.DefaultRetention), words.Duration(o.Retention)),
+				cli.VariableName("retention"), words.Duration(archiving.DefaultRetention), words.Duration(o.Retention)),
 				nil)
 		}
 		return err

@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
@@ -15,6 +14,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/values"
+	"github.com/outbox/outbox/internal/operate/archiving"
 	"github.com/outbox/outbox/poller"
 )
 
@@ -101,7 +101,7 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 			c.ArchiveZone = s
 			return nil
 		})
-	flagtype.DurationVar(flags, &c.Retention, "retention", admin.DefaultRetention,
+	flagtype.DurationVar(flags, &c.Retention, "retention", archiving.DefaultRetention,
 		"how old events must be for --archive-at, counted from their published_at")
 
 	flags.Func("admin-addr", "serve the console, /metrics (Prometheus), /livez and /readyz at this `host:port`; :9090 is for this machine only",
