@@ -190,7 +190,7 @@
 //
 //   - [github.com/outbox/outbox/sink] has ready-made subscribers for webhooks and brokers.
 //   - [github.com/outbox/outbox/inbox] receives events from other services.
-//   - [github.com/outbox/outbox/admin] inspects events and retries dead letters.
+//   - [github.com/outbox/outbox/admin] retries dead letters and deletes old events.
 //   - [github.com/outbox/outbox/console] is a web interface for operators.
 //   - [github.com/outbox/outbox/metrics] exports Prometheus metrics.
 //   - [github.com/outbox/outbox/tracing] records OpenTelemetry spans.

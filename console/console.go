@@ -8,9 +8,9 @@
 // The console works under any path prefix. It has no authentication of its own: anyone who can
 // reach the handler can read the events.
 //
-// Pages are rendered on the server from the results of package admin, and use its terms. A delivery
-// (states.Part) is one event for one subscriber. An action is a change that an operator requests,
-// such as a retry. The overview is the status report of the whole outbox.
+// Pages are rendered on the server from the results of the packages in internal/operate, and use
+// their terms. A delivery (admin.Part) is one event for one subscriber. An action is a change that
+// an operator requests, such as a retry. The overview is the status report of the whole outbox.
 package console
 
 import (

@@ -339,7 +339,7 @@ func viewGroup(g status.Group, now time.Time) groupRow {
 	return v
 }
 
-// stateWording rewords the health of a group or subscriber. Package admin keeps its own wording,
+// stateWording rewords the health of a group or subscriber. Package status keeps its own wording,
 // because scripts match it in the JSON output of commands.
 var stateWording = strings.NewReplacer("fails since", "failing since", "fails ", "retrying ", "a worker fails", "a worker is failing")
 

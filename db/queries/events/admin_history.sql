@@ -1,5 +1,5 @@
 -- Reads the history that workers record (see worker_history.sql), and keeps the log of operators'
--- actions. Package admin runs these queries. db/schema/13_operators.sql defines the tables.
+-- actions. db/schema/13_operators.sql defines the tables.
 
 -- name: Minutes :many
 -- Returns the per-minute statistics of all workers, starting at the given time.

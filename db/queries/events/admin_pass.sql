@@ -1,4 +1,4 @@
--- Turns undelivered events into dead letters, for package admin. The order of locks is that of
+-- Turns undelivered events into dead letters, for package actions. The order of locks is that of
 -- admin_actions.sql.
 --
 -- db/queries/README.md explains the terms and the planner hints.

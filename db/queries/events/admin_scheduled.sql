@@ -1,4 +1,4 @@
--- Lists and cancels scheduled events, for package admin. A scheduled event waits in
+-- Lists and cancels scheduled events, for operators. A scheduled event waits in
 -- events.outbox_scheduled, under a unique key, until a worker moves it into events.outbox.
 --
 -- An event is "refused" if a constraint or trigger of events.outbox has rejected it. It then has a

@@ -1,5 +1,5 @@
 -- Searches events by values that have no index of their own, such as a field of the payload.
--- Package admin runs these queries after TuneLookups, which makes an ORDER BY force the matching
+-- Package search runs these queries after TuneLookups, which makes an ORDER BY force the matching
 -- index. See the planner hints in db/queries/README.md.
 
 -- name: SearchPayloads :one

@@ -1,4 +1,4 @@
--- The counts and sessions that `outbox status` and the console show. Package admin runs the scans
+-- The counts and sessions that `outbox status` and the console show. Package status runs the scans
 -- after TuneTransaction or TuneLookups.
 --
 -- Each scan stops after `bound` rows, so that it is fast however large the backlog or the table is.

@@ -1,4 +1,4 @@
--- Lists, pauses, renames and removes subscribers, for package admin and the CLI.
+-- Lists, pauses, renames and removes subscribers, for operators.
 --
 -- db/queries/README.md explains the terms and the planner hints.
 

@@ -11,7 +11,7 @@
 --   unread          The ids that the subscriber had not processed when the period began.
 --   published_from  Events published before this time do not belong to the period.
 --
--- The callers are internal/group/roster, internal/group/periods and admin. Run HoldRoster before
+-- The callers are the packages roster, periods, status and actions. Run HoldRoster before
 -- any query that writes. db/schema/09_deploys.sql defines the table.
 
 -- name: PeriodsOfGroup :many

@@ -89,7 +89,7 @@ func (e Editor) Merge(ctx context.Context, group, name, otherGroup, otherName st
 }
 
 // retire removes a subscriber that has handed all its events over. Its history ends with a row
-// without types, which tells package admin that no event was given up.
+// without types, which tells package delivery that no event was given up.
 func (e Editor) retire(ctx context.Context, name string) error {
 	err := e.Queries.SaveSubscriber(ctx, eventsdb.SaveSubscriberParams{Name: name, Types: []string{}, Patterns: []string{}})
 	if err != nil {

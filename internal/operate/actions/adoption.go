@@ -9,17 +9,17 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// errOwnPoller rejects renaming [groups.OwnPoller]. After a rename, named groups would wait for the poller
-// forever.
+// errOwnPoller rejects renaming [groups.OwnPoller]. After a rename, named groups would wait for the
+// poller forever.
 var errOwnPoller = errors.New(groups.OwnPoller + " stands for your own poller: stop that, " +
 	"and retire it with `outbox subscriber forget " + groups.OwnPoller + "`")
 
 // afterUnnamedForgotten runs after a subscriber of the unnamed group is removed. If that was the
 // group's last subscriber, it hands the unpublished events over to the named groups.
 //
-// If the subscriber was [groups.OwnPoller], its pending events that no named group wants become dead
-// letters. Otherwise the failures stored in events.outbox are cleared, so that named groups can set
-// published_at.
+// If the subscriber was [groups.OwnPoller], its pending events that no named group wants become
+// dead letters. Otherwise the failures stored in events.outbox are cleared, so that named groups
+// can set published_at.
 func afterUnnamedForgotten(ctx context.Context, q *eventsdb.Queries, wasPoller bool) error {
 	if wasPoller {
 		return q.KeepPollersEvents(ctx)

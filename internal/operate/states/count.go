@@ -9,7 +9,7 @@ import (
 )
 
 // Counter counts outstanding deliveries in total, per group and per subscriber, for status.Look
-// and admin.CountBacklog.
+// and sampler.Count.
 //
 // Counting stops just above limit, so that it stays cheap on a large table. The limit applies to
 // each subscriber separately, so one that lags far behind does not hide the problems of the others.

@@ -63,7 +63,8 @@ func (s State) stored() State {
 	return s
 }
 
-// Delivery is an outstanding delivery. It describes why one subscriber has not received an event yet.
+// Delivery is an outstanding delivery. It describes why one subscriber has not received an event
+// yet.
 type Delivery struct {
 	// Subscriber is the subscriber's name. It is empty if the event's type has no subscriber.
 	Subscriber string `json:"subscriber"`

@@ -155,7 +155,8 @@ func missing(o *outbox) {
 
 // Workers.
 
-func replica(o *outbox)       { o.group.Owners = append(o.group.Owners, workerOn(2)) }
+func replica(o *outbox) { o.group.Owners = append(o.group.Owners, workerOn(2)) }
+
 func standby(o *outbox)       { o.group.StandingBy = append(o.group.StandingBy, workerOn(3).Session) }
 func withoutReport(o *outbox) { o.worker().report = presence.Report{} }
 func stopping(o *outbox)      { o.worker().report.Stop = presence.Stop{Calls: 2, By: noon.Add(time.Minute)} }

@@ -1,5 +1,5 @@
-// Package transaction runs the transactions of package admin, on a pool, on a connection or inside
-// the caller's transaction.
+// Package transaction runs the transactions of operators, on a pool, on a connection or inside the
+// caller's transaction.
 package transaction
 
 import (

@@ -409,7 +409,7 @@ type FirstOfAggregatesRow struct {
 }
 
 // The actions that operators take on events: retry, discard and resend. See also admin_pass.sql.
-// Package admin runs these queries. To avoid deadlocks they lock in the same order as workers:
+// Package actions runs these queries. To avoid deadlocks they lock in the same order as workers:
 // events, then owed rows, then bits, each in key order.
 //
 // db/queries/README.md explains the terms and the planner hints.

@@ -47,7 +47,7 @@ type EndPollersAttemptsRow struct {
 // Handles the failures in an adopted table: an outbox that a service used to read with a poller of
 // its own. That poller is registered as the subscriber 'own-poller' until an operator retires it.
 // That poller's dead letters, the "adopted" ones, must not be delivered until an operator retries
-// them. The callers are admin and internal/group/roster. See also db/schema/16_adoption.sql.
+// them. The callers are the packages actions and roster. See also db/schema/16_adoption.sql.
 //
 // db/queries/README.md explains the terms and the planner hints.
 // Scans a page of unpublished events. Those on which the service's poller has given up, after 10

@@ -1019,7 +1019,7 @@ SELECT
     set_config('jit', 'off', true)
 `
 
-// Lists and shows events for operators. Package admin runs these queries for `outbox events` and
+// Lists and shows events for operators. Package inspect runs these queries for `outbox events` and
 // the console.
 //
 // A filter parameter that is NULL matches everything. Each execution is planned for its actual

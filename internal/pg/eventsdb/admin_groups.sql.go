@@ -77,8 +77,8 @@ type GroupsToChangeRow struct {
 	HasPoller   bool
 }
 
-// Renames and removes groups, for `outbox group`. Package admin takes the lock of HoldRoster before
-// it changes a group.
+// Renames and removes groups, for `outbox group`. Package actions takes the lock of HoldRoster
+// before it changes a group.
 //
 // A group is the set of subscribers of one worker program. The unnamed group, whose name is empty,
 // treats an event as done once published_at is set. A named group tracks its progress only by bits

@@ -339,7 +339,7 @@ ORDER BY m.minute
 `
 
 // Reads the history that workers record (see worker_history.sql), and keeps the log of operators'
-// actions. Package admin runs these queries. db/schema/13_operators.sql defines the tables.
+// actions. db/schema/13_operators.sql defines the tables.
 // Returns the per-minute statistics of all workers, starting at the given time.
 // Index: outbox_minute_pkey.
 func (q *Queries) Minutes(ctx context.Context, since pgtype.Timestamptz) ([]OutboxMinute, error) {

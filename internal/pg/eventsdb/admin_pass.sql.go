@@ -31,7 +31,7 @@ ORDER BY o.id
 FOR NO KEY UPDATE
 `
 
-// Turns undelivered events into dead letters, for package admin. The order of locks is that of
+// Turns undelivered events into dead letters, for package actions. The order of locks is that of
 // admin_actions.sql.
 //
 // db/queries/README.md explains the terms and the planner hints.

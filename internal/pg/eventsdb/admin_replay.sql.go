@@ -62,7 +62,7 @@ type CountSinceParams struct {
 	Subscriber string
 }
 
-// Replays past events to a subscriber, for package admin. A replay writes one "onward" row to
+// Replays past events to a subscriber, for package actions. A replay writes one "onward" row to
 // events.outbox_owed for each aggregate (the entity that events are about). That row requests its
 // event and all later events of the aggregate.
 //

@@ -161,7 +161,7 @@ type SearchPayloadsRow struct {
 }
 
 // Searches events by values that have no index of their own, such as a field of the payload.
-// Package admin runs these queries after TuneLookups, which makes an ORDER BY force the matching
+// Package search runs these queries after TuneLookups, which makes an ORDER BY force the matching
 // index. See the planner hints in db/queries/README.md.
 // Tests the given events against a filter, in the order of the array. It returns how many events it
 // has tested, and the ids that match. A filter parameter that is NULL matches everything.

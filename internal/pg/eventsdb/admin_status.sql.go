@@ -458,7 +458,7 @@ type TuneTransactionRow struct {
 	Jit              string
 }
 
-// The counts and sessions that `outbox status` and the console show. Package admin runs the scans
+// The counts and sessions that `outbox status` and the console show. Package status runs the scans
 // after TuneTransaction or TuneLookups.
 //
 // Each scan stops after `bound` rows, so that it is fast however large the backlog or the table is.

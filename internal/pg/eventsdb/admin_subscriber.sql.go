@@ -274,7 +274,7 @@ type SubscriberStatesRow struct {
 	Owed   bool
 }
 
-// Lists, pauses, renames and removes subscribers, for package admin and the CLI.
+// Lists, pauses, renames and removes subscribers, for operators.
 //
 // db/queries/README.md explains the terms and the planner hints.
 // Returns each subscriber, whether it is paused, and whether it has any owed rows.

@@ -5,7 +5,7 @@
 // a row, which rolls back its changes. Nothing is held between transactions, so this works across
 // processes and behind a transaction pooler.
 //
-// The console puts the [Request] into the context, where package admin finds it.
+// The console puts the [Request] into the context, where package actions finds it.
 package once
 
 import (

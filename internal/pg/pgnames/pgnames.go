@@ -23,7 +23,7 @@ const (
 	// RelayChannel is notified by the leader, to wake the other replicas while the gate lets
 	// publishers skip their own NOTIFY.
 	RelayChannel = "events_outbox_relay"
-	// RetryChannel is notified by package admin, and by a trigger when a dead letter is retried.
+	// RetryChannel is notified by package actions, and by a trigger when a dead letter is retried.
 	RetryChannel = "events_outbox_retry"
 	// ProbeChannel carries the test notifications that listeners send to themselves.
 	ProbeChannel = "events_outbox_probe"

@@ -1,3 +1,3 @@
 // Package status implements `outbox status`, `outbox group list` and `outbox subscriber list`. They
-// print the overview that package admin computes.
+// print the overview that internal/operate/status computes.
 package status

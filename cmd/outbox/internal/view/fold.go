@@ -63,7 +63,7 @@ func alike(a, b status.Problem) bool {
 }
 
 // subject returns the subscriber or the group that has the problem. It returns "" for a problem
-// that never folds: failing events, which admin has already grouped, and a single worker's trouble.
+// that never folds: failing events, which are already grouped, and a single worker's trouble.
 func subject(p status.Problem) string {
 	switch p.Kind {
 	case status.ProblemFailing:
