@@ -7,9 +7,9 @@ import (
 	"github.com/outbox/outbox/internal/operate/status"
 )
 
-// Backlog counts the undelivered events of an outbox, for metrics. Each count stops at
-// [inspect.CountAtMost] + 1, so that counting stays cheap. Dead can be higher, because that limit
-// applies separately to each subscriber's dead letters and to those stored in events.outbox.
+// Backlog counts the undelivered events of a group, for metrics. Each count stops at 100,001, so
+// that counting stays cheap. Dead can be higher, because that limit applies separately to each
+// subscriber's dead letters and to those stored in events.outbox.
 type Backlog struct {
 	// Pending counts the events that have never failed: those that are pending, waiting or held.
 	Pending int64
@@ -33,7 +33,7 @@ type Backlog struct {
 	NotifyQueue float64
 	// Subscribers lists the subscribers that have undelivered events, are paused or are missing.
 	Subscribers []SubscriberBacklog
-	// Groups describes the workers of every group, even if only one group's events were counted.
+	// Groups describes the workers of every group, not only of the counted one.
 	Groups []GroupPresence
 	// At is when the events were counted, by the database's clock.
 	At time.Time
@@ -42,7 +42,7 @@ type Backlog struct {
 }
 
 // SubscriberBacklog describes the undelivered events of one subscriber. As in [Backlog], each count
-// covers at most [inspect.CountAtMost] + 1 events.
+// covers at most 100,001 events.
 type SubscriberBacklog struct {
 	// Subscriber is the subscriber's name. The empty name stands for events without a subscriber.
 	Subscriber string
@@ -69,7 +69,8 @@ type GroupPresence struct {
 	// Differing counts the workers that stand by because their configuration differs from that of
 	// the active workers.
 	Differing int
-	// BetweenRuns is as in [status.Group].
+	// BetweenRuns is true if the group has no worker, but its last drain has declared a deadline
+	// for the next one, which has not passed. Such a group is not down.
 	BetweenRuns bool
 }
 

@@ -33,7 +33,7 @@ import (
 // Event is a row of events.outbox, together with its delivery state. This package leaves
 // AggregateKey, Attempts, AttemptsLeft and Withdrawal to package inspect, also in LackedBy.
 type Event struct {
-	// ID is the row's primary key. Handlers and receivers also see a inspect.Detail.PublicID.
+	// ID is the row's primary key. Handlers and receivers also see inspect.Detail.PublicID.
 	ID int64 `json:"id"`
 	// State summarises the event's deliveries.
 	State State `json:"state"`
