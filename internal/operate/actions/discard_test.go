@@ -155,7 +155,7 @@ func TestDiscard(t *testing.T) {
 
 	t.Run("a copied line can be restored as docs/recovery.md describes", func(t *testing.T) {
 		t.Parallel()
-		text, err := os.ReadFile("../docs/recovery.md")
+		text, err := os.ReadFile("../../../docs/recovery.md")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -335,7 +335,7 @@ func TestPutBackAfterChanges(t *testing.T) {
 // putBackScript returns the manual's script that restores an event from the table kept.
 func putBackScript(t *testing.T, id int64) string {
 	t.Helper()
-	for _, block := range documented.Blocks(t, "../docs/recovery.md") {
+	for _, block := range documented.Blocks(t, "../../../docs/recovery.md") {
 		if block.Heading == "Putting an event back" && strings.HasPrefix(block.Text, "BEGIN;") {
 			return strings.ReplaceAll(block.Text, "4711", fmt.Sprint(id))
 		}
