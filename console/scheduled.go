@@ -49,7 +49,7 @@ func (c *Console) showScheduled(w http.ResponseWriter, r *http.Request) error {
 		return &pageError{
 			status: http.StatusForbidden,
 			title:  "Scheduled events cannot be read",
-			text:   "The console's role needs SELECT on events.outbox_scheduled, which exists since schema 17.",
+			text:   "The console's role needs SELECT on events.outbox_scheduled.",
 		}
 	}
 	if v.Has("key") {

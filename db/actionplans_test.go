@@ -31,7 +31,6 @@ func subscribe(t *testing.T, conn *pgx.Conn) {
 		SELECT name, i, ~0::bit(1024) FROM events.outbox_subscriber, generate_series(0, %d) i`, live>>10-1),
 		`INSERT INTO events.outbox_attempt SELECT outbox_id, subscriber, now(), 1, 'failed' FROM events.outbox_owed WHERE subscriber = 'mail'`,
 		`INSERT INTO events.outbox_receipt (outbox_id, subscriber) SELECT i, 'mail' FROM generate_series(9001, 9050) i`,
-		`INSERT INTO events.outbox_delivery (outbox_id, subscriber, dead) SELECT id, 'crm', false FROM events.outbox WHERE retry_count > 0`,
 		`INSERT INTO events.outbox_period VALUES ('mail', 1, 'shop', now(), '{}', '{*}', '{(,)}', '-infinity')`,
 		fmt.Sprintf(`INSERT INTO events.outbox_action (id, verb, operator, about, outbox_ids, subscribers, replayed_since)
 		VALUES ('%s', 'retry', '', '', ARRAY(SELECT generate_series(1, 50)), array_fill('mail'::text, '{50}'), NULL),
@@ -134,9 +133,6 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		{"ClaimOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ClaimOwed(ctx, eventsdb.ClaimOwedParams{Wanting: mail, WantedTypes: all, Ids: ids(1, few)}))
 		}, []string{"outbox_pkey", "outbox_owed_pkey"}, 200},
-		{"ConvertDeliveries", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.ConvertDeliveries(ctx, eventsdb.ConvertDeliveriesParams{Wanting: both, WantedTypes: []string{"%", "%"}, Ids: ids(waiting+50, few)}))
-		}, []string{"outbox_pkey", "outbox_delivery_pkey"}, 650},
 		{"CopyFailures", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.CopyFailures(ctx, eventsdb.CopyFailuresParams{Subscriber: "new", Ids: ids(1, few), Givers: mailEach})
 		}, []string{"outbox_owed_pkey"}, 150},

@@ -66,7 +66,7 @@ func checkReaderPlans(t *testing.T, s *planChecker) {
 			return ignored(q.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name, Most: 10_000}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_owed_pkey", "outbox_aggregate_idx", "outbox_pkey", "outbox_mark_pkey"}, 0},
 		{"Walk", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.Walk(ctx, eventsdb.WalkParams{Subscriber: "shop/new", Patterns: all, PageSize: 100}))
+			return ignored(q.Walk(ctx, eventsdb.WalkParams{Subscriber: "shop/new", PageSize: 100}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_pkey"}, 0},
 	}
 	d := pgtest.Database(t)

@@ -253,7 +253,7 @@ func TestHeldByOther(t *testing.T) {
 	d := pgtest.Database(t)
 	other := d.Connect(t)
 	waiter := eventsdb.New(d.Connect(t))
-	p := eventsdb.CloseGateParams{Attempts: 1, LockKey: int64(pgnames.GateLock), ClosedKey: pgnames.GateClosedLock}
+	p := eventsdb.CloseGateParams{Attempts: 1, ClosedKey: pgnames.GateClosedLock}
 	check := func(holder string, want eventsdb.CloseGateRow) {
 		if got := must(waiter.CloseGate(t.Context(), p))(t); got != want {
 			t.Errorf("behind %s: %+v", holder, got)
@@ -268,8 +268,6 @@ func TestHeldByOther(t *testing.T) {
 	}
 	exec(t, other, "BEGIN", "SELECT events.publish('order', 1, 'Placed', '{}')")
 	check("a silent publisher", eventsdb.CloseGateRow{})
-	exec(t, other, "COMMIT", "SELECT events.outbox_close_gate()")
-	check("a worker of schema 26", eventsdb.CloseGateRow{HeldByOther: true})
-	exec(t, other, "SELECT pg_advisory_unlock_all()")
+	exec(t, other, "COMMIT")
 	check("nobody", eventsdb.CloseGateRow{Closed: true})
 }

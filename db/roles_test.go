@@ -593,8 +593,7 @@ func TestDocumentedSecurityDefiners(t *testing.T) {
 		value[[]string](t, db.Pool, "SELECT array_agg(proname::text ORDER BY proname) FROM pg_proc WHERE prosecdef"))
 }
 
-// queriesOfWorkers returns the generated queries that the worker's packages refer to. It omits
-// those that read events.outbox_delivery, which only roles from schema version 10 need.
+// queriesOfWorkers returns the generated queries that the worker's packages refer to.
 func queriesOfWorkers(t *testing.T) map[string]string {
 	t.Helper()
 	read := func(folders ...string) string {
@@ -611,7 +610,7 @@ func queriesOfWorkers(t *testing.T) map[string]string {
 	code := read("../poller", "../poller/*/*", "../listener", "../internal/group/roster", "../internal/group/history", "../internal/worker/scheduled", "../internal/worker/preflight", "../internal/pg/pgsession")
 	found := map[string]string{"MarkPublished": eventsdb.MarkPublished, "MarkRetry": eventsdb.MarkRetry, "FetchUnpublishedBatch": eventsdb.FetchUnpublishedBatch, "ForgetReceived": eventsdb.ForgetReceived}
 	for _, q := range regexp.MustCompile("(?s)const (\\w+) = `(.*?)\n`").FindAllStringSubmatch(read("../internal/pg/eventsdb"), -1) {
-		if regexp.MustCompile(`\.`+q[1]+`\b`).MatchString(code) && !strings.Contains(q[2], "FROM events.outbox_delivery") {
+		if regexp.MustCompile(`\.` + q[1] + `\b`).MatchString(code) {
 			found[q[1]] = q[2]
 		}
 	}

@@ -134,3 +134,11 @@ func testWorkerAudits(t *testing.T, group string) {
 		}
 	})
 }
+
+func subscribeByName(names ...string) func(*outbox.Worker) {
+	return func(w *outbox.Worker) {
+		for _, name := range names {
+			w.Subscribe("Placed", name, outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
+		}
+	}
+}

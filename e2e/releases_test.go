@@ -21,8 +21,6 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/archivefile"
-	"github.com/outbox/outbox/internal/operate/inspect"
-	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -86,22 +84,37 @@ func filesOfReleases(t *testing.T, release, pattern string) []string {
 	return files
 }
 
-func (r release) restore(dump string) {
+// load restores a dump without migrating it.
+func (r release) load(dump string) {
 	script, err := os.ReadFile(dump)
 	r.must(err)
-	conn := r.db.Connect(r) // the script changes the settings of its session
-	_, err = conn.Exec(r.Context(), string(script))
+	_, err = r.db.Connect(r).Exec(r.Context(), string(script)) // It changes the settings of its session.
 	r.must(err)
-	r.exec(storedRows + "; CREATE TABLE restored AS SELECT * FROM stored_rows()")
-	r.must(migrations.Up(r.Context(), conn.Config(), func(line string) {
+}
+
+func (r release) migrate() {
+	r.must(migrations.Up(r.Context(), r.db.Connect(r).Config(), func(line string) {
 		// The dumps have no privileges, so PUBLIC may execute every function.
 		if !strings.HasPrefix(line, "applied ") && !strings.Contains(line, "EXECUTE on function") {
 			r.Errorf("the restored schema counts as damaged: %s", line)
 		}
 	}))
+}
+
+func (r release) restore(dump string) {
+	r.load(dump)
+	r.exec(storedRows + "; CREATE TABLE restored AS SELECT * FROM stored_rows();" + withoutConverted)
+	r.migrate()
 	r.must(r.none("lost or changed by the migrations", `WITH migrated AS MATERIALIZED (SELECT * FROM stored_rows())
 		SELECT * FROM restored r WHERE NOT EXISTS (SELECT FROM migrated m WHERE m.relation = r.relation AND m.content @> r.content)`))
 }
+
+// withoutConverted takes those values out of the table "restored" that migration 29 replaces. The
+// deliveries show that their meaning is kept.
+const withoutConverted = `
+	UPDATE restored SET content = content - 'next_retry_at'
+	WHERE relation = 'events.outbox' AND (content -> 'id')::bigint IN (SELECT outbox_id FROM events.outbox_delivery WHERE dead);
+	UPDATE restored SET content = content - '{moved_types,moved_except}'::text[] WHERE relation = 'events.outbox_subscriber'`
 
 // storedRows creates a function that returns every row of the outbox and the audit as JSON.
 const storedRows = `CREATE FUNCTION stored_rows() RETURNS TABLE (relation TEXT, content JSONB) LANGUAGE plpgsql AS $$
@@ -180,10 +193,11 @@ func (r release) deliver() {
 		CREATE TABLE subscribers AS VALUES ('mail'), ('ledger') UNION SELECT name FROM events.outbox_subscriber;
 		CREATE TABLE IF NOT EXISTS subscriptions (name TEXT, event_type TEXT);
 		INSERT INTO subscriptions SELECT name, 'Paid' FROM subscribers s (name) WHERE name NOT IN (SELECT name FROM subscriptions);
+		CREATE TABLE IF NOT EXISTS withdrawn (id BIGINT);
 		CREATE TABLE paused AS SELECT name FROM events.outbox_subscriber WHERE paused_at IS NOT NULL;
 		CREATE VIEW parts AS
 		SELECT o.id, o.aggregate_type, s.name, count(*) FILTER (WHERE c.outcome IN ('ok', 'committed', 'today')) AS got,
-			count(*) FILTER (WHERE c.outcome = 'dead') > 0 AS dead
+			count(*) FILTER (WHERE c.outcome = 'dead') > 0 OR o.id IN (TABLE withdrawn) AS dead
 		FROM events.outbox o JOIN subscriptions s ON s.name = 'mail' OR o.event_type = s.event_type
 		LEFT JOIN calls c ON c.event_id = o.id AND c.subscriber = s.name
 		WHERE o.aggregate_type NOT IN ('discarded', 'skipped') GROUP BY o.id, s.name`)
@@ -201,7 +215,7 @@ func (r release) deliver() {
 	r.must(r.none("scheduled and not published", "TABLE scheduled EXCEPT SELECT aggregate_id, event_type, payload FROM events.outbox"))
 	r.must(r.none("called in a pause", "SELECT * FROM calls WHERE outcome = 'today' AND subscriber IN (TABLE paused)"))
 
-	r.must(actions.Resume(r.Context(), r.db.Pool, "mail", actions.Order{}))
+	r.must(actions.Resume(r.Context(), r.db.Pool, "mail", admin.Order{}))
 	r.exec("DELETE FROM paused")
 	wait()
 	r.must(r.none("lost, repeated, or no longer dead", "SELECT * FROM parts WHERE got <> (NOT dead)::int"))
@@ -209,14 +223,22 @@ func (r release) deliver() {
 		SELECT c.subscriber, o.id, lag(o.id) OVER (PARTITION BY c.subscriber, o.aggregate_id ORDER BY c.n) AS before
 		FROM calls c JOIN events.outbox o ON o.id = c.event_id) c WHERE before > id`))
 
-	dead, err := inspect.Find(r.Context(), r.db.Pool, inspect.Filter{State: states.Dead})
-	r.must(err)
-	_, err = actions.Retry(r.Context(), r.db.Pool, dead, actions.Order{})
-	r.must(err)
+	r.retryDead(admin.Filter{State: admin.Dead})
 	wait()
-	r.must(r.none("lost or repeated by the retry of dead letters", "SELECT * FROM parts WHERE got <> 1"))
+	r.must(r.none("lost, repeated or no longer withdrawn after the retry of dead letters",
+		"SELECT * FROM parts WHERE got <> (id NOT IN (TABLE withdrawn))::int"))
+	r.retryDead(admin.Filter{State: admin.Dead, IncludeWithdrawn: true})
+	wait()
+	r.must(r.none("lost or repeated by the retry of withdrawn events", "SELECT * FROM parts WHERE got <> 1"))
 	r.must(r.none("another public id", "SELECT event_id FROM calls GROUP BY event_id HAVING count(DISTINCT public_id) > 1"))
 	r.must(r.none("not in the audit", "SELECT id FROM events.outbox EXCEPT SELECT outbox_id FROM audit.events"))
+}
+
+func (r release) retryDead(filter admin.Filter) {
+	dead, err := admin.Find(r.Context(), r.db.Pool, filter)
+	r.must(err)
+	_, err = admin.Retry(r.Context(), r.db.Pool, dead, admin.Order{})
+	r.must(err)
 }
 
 // continueArchive archives into a file of the release. Then it puts the file's first event back, as

@@ -78,9 +78,6 @@ func (r *repairer) deleteOrphanedOwed(ctx context.Context) error {
 	var lost []eventsdb.ForgetOrphanedOwedRow
 	err := r.transact(ctx, func(tx pgx.Tx) (err error) {
 		q := eventsdb.New(tx)
-		if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
-			return err
-		}
 		lost, err = q.ForgetOrphanedOwed(ctx)
 		if err != nil {
 			return err

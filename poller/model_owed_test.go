@@ -10,7 +10,6 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/fetch"
@@ -170,11 +169,11 @@ func (db *modelDB) replayed(subscriber string, key queue.Aggregate, after int64)
 
 // Backfill creates the owed rows for events that were published while the subscriber was absent,
 // one per call.
-func (db *modelDB) Backfill(_ context.Context, s roster.Subscriber, _ int64, _ int) (eventsdb.WalkRow, bool, error) {
+func (db *modelDB) Backfill(_ context.Context, subscriber string, _ int) (eventsdb.WalkRow, bool, error) {
 	for _, r := range db.records {
-		if db.absentee == s.Name && r.published && r.bits&db.bit(s.Name) == 0 && db.wants(s.Name, r) {
-			db.ensureOwed(r, s.Name)
-			r.bits |= db.bit(s.Name)
+		if db.absentee == subscriber && r.published && r.bits&db.bit(subscriber) == 0 && db.wants(subscriber, r) {
+			db.ensureOwed(r, subscriber)
+			r.bits |= db.bit(subscriber)
 			return eventsdb.WalkRow{Reached: r.id}, true, nil
 		}
 	}
@@ -187,7 +186,6 @@ func (db *modelDB) States(context.Context, []int32) (fetch.States, error) {
 	for _, sub := range db.program.Subscribers {
 		s := fetch.State{
 			Name:     sub.Name,
-			Patterns: sub.Patterns,
 			Erasures: db.erasures,
 			Paused:   slices.Contains(db.pausedNames, sub.Name),
 			Walking:  db.absentee == sub.Name,

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/internal/group/checkpoint"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
@@ -78,14 +77,12 @@ func (r *reader) deferExpanded(head readplan.Due) {
 // events, or was absent for a time. See the SQL query Walk.
 func (l *fetchLoop) backfill(ctx context.Context, r *reader) (progressed bool, err error) {
 	limit := l.backgroundPageSize(readplan.Preparing, prepareRows, sharedBackfillRows)
-	progress, progressed, err := l.source.Backfill(ctx, r.Subscriber, r.backfilledTo, limit)
+	progress, progressed, err := l.source.Backfill(ctx, r.Name, limit)
 	if !progressed {
 		return false, err
 	}
-	r.backfilledTo = progress.Reached
 	switch {
 	case progress.Ended:
-		r.backfilledTo = checkpoint.BeforeAll
 		if !r.progressLoggedAt.IsZero() {
 			l.log.Info().Str("subscriber", r.Name).Msg("subscriber_prepared")
 		}

@@ -39,7 +39,6 @@ type reader struct {
 
 	// These fields belong to [fetchLoop.prepare].
 	backfilling      bool               // a backfill must finish before the reader may fetch
-	backfilledTo     int64              // the id that the backfill has reached
 	replayRequested  bool               // there are replay requests to expand
 	replayWaitsFor   map[uuid.UUID]bool // the aggregates that a fruitless step has skipped
 	prepareAt        time.Time          // the earliest time for the next step
@@ -48,11 +47,10 @@ type reader struct {
 
 func newReader(sub *subscriber, c cursor.Cursor) *reader {
 	return &reader{
-		subscriber:   sub,
-		cursor:       c,
-		swept:        checkpoint.BeforeAll,
-		since:        queue.Always,
-		backfilledTo: checkpoint.BeforeAll,
+		subscriber: sub,
+		cursor:     c,
+		swept:      checkpoint.BeforeAll,
+		since:      queue.Always,
 	}
 }
 

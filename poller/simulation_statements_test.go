@@ -130,14 +130,12 @@ func (s *simulation) Unmarked(ctx context.Context, positions []fetch.Position, l
 	return s.view().Unmarked(ctx, positions, limit)
 }
 
-func (s *simulation) Backfill(
-	ctx context.Context, sub roster.Subscriber, after int64, rows int,
-) (eventsdb.WalkRow, bool, error) {
+func (s *simulation) Backfill(ctx context.Context, subscriber string, rows int) (eventsdb.WalkRow, bool, error) {
 	if err := s.beginStatement("walk"); err != nil {
 		return eventsdb.WalkRow{}, false, err
 	}
 	defer s.interleave()
-	return s.view().Backfill(ctx, sub, after, rows)
+	return s.view().Backfill(ctx, subscriber, rows)
 }
 
 func (s *simulation) Expand(ctx context.Context, subscriber string, busy []uuid.UUID, rows int) ([]readplan.Due, error) {

@@ -276,7 +276,7 @@ func (c *comparison) compareReads() {
 	c.requireSame("states", func(s statements) (text string, err error) {
 		states, err := s.States(ctx, nil)
 		for _, s := range states.Subscribers {
-			text += fmt.Sprintln(s.Name, s.Paused, s.Walking, s.Patterns, s.Onward, s.CaughtUp, queue.MomentOf(s.Since.Timestamptz),
+			text += fmt.Sprintln(s.Name, s.Paused, s.Walking, s.Onward, s.CaughtUp, queue.MomentOf(s.Since.Timestamptz),
 				s.Retrying, s.OnlyDead, s.Due)
 		}
 		return text, err

@@ -190,14 +190,13 @@ func (l *fetchLoop) applyState(r *reader, state fetch.State) {
 	if state.Onward && (!r.replayRequested || l.redriven || r.paused && !state.Paused) {
 		r.lanes.Unload() // Replayed events must come before those that are already queued.
 	}
-	backfilling := state.Walking || r.hasUnfinishedDrops(state.Patterns)
-	if r.backfilling && !backfilling {
+	if r.backfilling && !state.Walking {
 		r.restart()
 		l.stamper.Review()
 	}
 	r.replayRequested = state.Onward
 	r.replayWaitsFor = nil
-	r.backfilling = backfilling
+	r.backfilling = state.Walking
 	if state.Paused == r.paused {
 		return
 	}

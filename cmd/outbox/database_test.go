@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/tempdb/freeport"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
@@ -165,12 +164,6 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 		db := pgtest.Database(t)
 		outboxOn(t, db, "migrate", "down").succeeds(t)
 		outboxOn(t, db, "run", "--sink", "discard").fails(t, cli.ExitFailure, fmt.Sprintf("version %d", migrations.Latest-1), "`outbox migrate up`")
-		for range migrations.Latest - database.MinSchemaVersion {
-			outboxOn(t, db, "migrate", "down").succeeds(t)
-		}
-		for _, line := range []string{"status", "events list", "dead retry --all --yes"} {
-			outboxOn(t, db, strings.Fields(line)...).fails(t, cli.ExitFailure, fmt.Sprintf("has version %d of the schema, this needs %d: run `outbox migrate up`", database.MinSchemaVersion-1, database.MinSchemaVersion))
-		}
 	})
 	t.Run("without privileges", func(t *testing.T) {
 		t.Parallel()

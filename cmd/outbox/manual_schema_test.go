@@ -38,9 +38,5 @@ func TestDocumentedMigrations(t *testing.T) {
 	w.db.Exec(t, "DROP SCHEMA events CASCADE")
 	follow("docs/schema.md", "Create the schema")
 	follow("docs/upgrading.md", "Special cases") // rolls the schema back
-	const previousRelease = 18
-	for query[int](t, w.db, "SELECT events.outbox_schema_version()") > previousRelease {
-		w.shell("outbox migrate down")
-	}
 	follow("docs/upgrading.md", "The ordinary upgrade")
 }

@@ -38,6 +38,9 @@ func manualPage(t *testing.T, name string) string {
 	return string(text)
 }
 
+// firstColumn matches the first cell of a table's row. In the changelog, it names what is gone.
+var firstColumn = regexp.MustCompile(`(?m)^\|[^|\n]*`)
+
 // TestDocumentedFlags checks that the commands and flags of all pages exist, also those within a
 // sentence.
 func TestDocumentedFlags(t *testing.T) {
@@ -46,7 +49,11 @@ func TestDocumentedFlags(t *testing.T) {
 	root := newRootCommand(&cli.App{Stdout: io.Discard})
 	found := 0
 	for _, page := range append(pages, "README.md", "CONTRIBUTING.md", "CHANGELOG.md", "examples/README.md") {
-		for _, line := range printedCommand.FindAllStringSubmatch(manualPage(t, page), -1) {
+		text := manualPage(t, page)
+		if page == "CHANGELOG.md" {
+			text = firstColumn.ReplaceAllString(text, "")
+		}
+		for _, line := range printedCommand.FindAllStringSubmatch(text, -1) {
 			found++
 			cmd, rest, err := root.Find(strings.Fields(line[1]))
 			if err != nil || cmd.HasSubCommands() && len(rest) > 0 && rest[0][0] != '-' {

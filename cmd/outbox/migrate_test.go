@@ -5,10 +5,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
-
-	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
@@ -256,19 +255,32 @@ func TestMigrateDownStopsIfItCannotLook(t *testing.T) {
 	outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "outbox_owed")
 }
 
+// On the schema of each release, the commands say to migrate, and the migration works.
+// `outbox publish` only inserts a row, like any publisher, and does not read the version.
 func TestCommandsBeforeTheMigration(t *testing.T) {
 	t.Parallel()
+	lines := []string{
+		"run --sink discard", "status", "doctor", "events list", "dead retry --all --yes", "archive", "pause mail",
+		"subscriber forget mail", "group forget mail", "scheduled list", "tail", "protect",
+		"console --addr 127.0.0.1:0", "receive --listen 127.0.0.1:0",
+	}
 	db := pgtest.Database(t)
-	for range migrations.Latest - 15 {
+	for version := migrations.Latest - 1; version >= 10; version-- {
 		outboxOn(t, db, "migrate", "down").succeeds(t)
-	}
-	outboxOn(t, db, "publish", "--type", "Paid", "--aggregate-type", "order", "--aggregate-id", uuid.NewString(), "--data", "1").succeeds(t)
-	for _, line := range []string{"status", "events list", "archive", "dead retry --all --yes", "subscriber forget mail", "group forget mail"} {
-		o := outboxOn(t, db, arguments(line)...)
-		if text := o.stdout + o.stderr; o.code != cli.ExitFailure || !strings.Contains(text, "outbox migrate up") || strings.Contains(text, "SQLSTATE") {
-			t.Errorf("%s: %+v", line, o)
+		if !slices.Contains([]int{10, 15, 18, 25, 26, 28}, version) {
+			continue
 		}
+		for _, line := range lines {
+			o := outboxOn(t, db, arguments(line)...)
+			said := strings.Join(strings.Fields(o.stdout+o.stderr), " ")
+			if o.code != cli.ExitFailure || !strings.Contains(said, "outbox migrate up") || !strings.Contains(said, fmt.Sprint("version ", version)) {
+				t.Errorf("%s on schema %d = %+v, want exit code 1, the version and the advice to migrate", line, version, o)
+			}
+		}
+		outboxOn(t, db, "migrate", "status").succeeds(t)
 	}
+	outboxOn(t, db, "migrate", "up").succeeds(t)
+	outboxOn(t, db, "events", "list").succeeds(t)
 }
 
 // `outbox migrate up` refuses to upgrade such a schema, so nothing may advise it.
@@ -286,9 +298,6 @@ func TestAdviceForSchemaOfAnotherTool(t *testing.T) {
 			execSQL(t, db, outboxOn(t, db, "migrate", "sql", "--to", version).succeeds(t).stdout)
 			execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail')")
 			insert(t, db, 1)
-			if version == "24" { // Only the history of schema 25 tells what a set bit means.
-				execSQL(t, db, "INSERT INTO events.outbox_mark VALUES ('mail', 0, ~0::bit(1024))")
-			}
 			for _, command := range append(others, "doctor", "status", "run --once --sink discard", "migrate status", "migrate up") {
 				o := outboxOn(t, db, strings.Fields(command)...)
 				said := strings.Join(strings.Fields(o.stdout+o.stderr), " ")

@@ -68,10 +68,9 @@ func TestOldServerIsRefused(t *testing.T) {
 		}
 	}
 
-	// Earlier releases stopped after step 26.
+	// On such a server, the steps run up to 26.
 	_, withoutCheck, _ := strings.Cut(run("migrate sql --to 26").succeeds(t).stdout, "$$;")
 	_, err = conn.Exec(t.Context(), withoutCheck)
 	expect.NoError(t, err)
 	refusesCommands()
-	run("dead list").succeeds(t)
 }

@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"os/exec"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,14 +36,11 @@ type delivery struct {
 // rollout is a database with a steady publisher, and the receiver of all its workers' sinks.
 type rollout struct {
 	*testing.T
-	db        *pgtest.DB
-	release   pastRelease
-	url       string
-	stopLoad  func()
-	workers   []deployedWorker
-	troubles  int
-	mayRepeat bool
-	discarded delivery
+	db       *pgtest.DB
+	url      string
+	stopLoad func()
+	workers  []deployedWorker
+	troubles int
 
 	publishing  sync.Mutex // events are committed in the order of their ids
 	aggregateOf map[int64]string
@@ -56,9 +52,9 @@ type rollout struct {
 	failed, rejected map[delivery]int
 }
 
-func newRollout(t *testing.T, old build, release pastRelease) *rollout {
+func newRollout(t *testing.T, old build) *rollout {
 	r := &rollout{
-		T: t, db: pgtest.EmptyDatabase(t), release: release, aggregateOf: map[int64]string{},
+		T: t, db: pgtest.EmptyDatabase(t), aggregateOf: map[int64]string{},
 		fixed: map[string]bool{}, byWorker: map[string]int{}, failed: map[delivery]int{}, rejected: map[delivery]int{},
 	}
 	server := httptest.NewServer(r)
@@ -165,7 +161,7 @@ func (r *rollout) worker(b build, flags string, sinks ...string) deployedWorker 
 	w.stop = func() {
 		send(r.T, cmd, syscall.SIGTERM)
 		code := exitCode(r.T, cmd)
-		if code != cli.ExitOK && !r.isFalseAlarm(b, log.String()) {
+		if code != cli.ExitOK {
 			r.Errorf("worker %s: exit code %d", w.number, code)
 		}
 	}
@@ -187,18 +183,6 @@ func (w deployedWorker) retries(d delivery) (n int) {
 		}
 	}
 	return n
-}
-
-var endsUnsettled = regexp.MustCompile(`\noutbox: \d+ handled events could not be settled and will be delivered again\n$`)
-
-// isFalseAlarm reports whether a worker's only error is a known fault of d6a5c46. If a fetch
-// returns after the settler has stopped, that release counts events that no handler got as
-// unsettled. The stories tolerate its exit code, but no lost or repeated event.
-func (r *rollout) isFalseAlarm(b build, log string) bool {
-	if b == thisBuild || r.release.commit != "d6a5c46" {
-		return false
-	}
-	return endsUnsettled.MatchString(log) && !strings.Contains(log, "settle_failing")
 }
 
 func (r *rollout) calls(w deployedWorker, sink string) int {
@@ -281,7 +265,7 @@ func (r *rollout) mend(eventType string, operator build, line string, sinks []st
 		for id := range r.aggregateOf {
 			for _, sink := range sinks {
 				d := delivery{sink, id}
-				if dead := r.rejected[d] > 0 && !r.fixed["Dies"]; !dead && d != r.discarded && !slices.Contains(r.accepted, d) {
+				if dead := r.rejected[d] > 0 && !r.fixed["Dies"]; !dead && !slices.Contains(r.accepted, d) {
 					return fmt.Errorf("%s lacks event %d of aggregate %s", sink, id, r.aggregateOf[id])
 				}
 			}
@@ -300,7 +284,7 @@ func (r *rollout) checkOrder() {
 		lane := d.sink + ", aggregate " + r.aggregateOf[d.event]
 		if slices.Index(r.accepted, d) == i {
 			lanes[lane] = append(lanes[lane], d.event)
-		} else if !r.mayRepeat {
+		} else {
 			r.Errorf("%s got event %d again", d.sink, d.event)
 		}
 	}
@@ -313,7 +297,7 @@ func (r *rollout) checkOrder() {
 		for _, w := range r.workers {
 			n -= w.retries(d) // The event was not a dead letter yet.
 		}
-		if n > 1 && !r.mayRepeat {
+		if n > 1 {
 			r.Errorf("%s got dead letter %d again", d.sink, d.event)
 		}
 	}

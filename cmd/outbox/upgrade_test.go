@@ -13,84 +13,33 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// pastRelease is a release that users upgrade from.
-type pastRelease struct {
-	commit  string
-	schema  int
-	stories map[string]func(r *rollout, old build)
-}
+// lastCommit is of the only release whose workers may run beside those of this build.
+const (
+	lastCommit = "cc51ba7f"
+	lastSchema = 28
+)
 
-// pastReleases lists the upgrade scenarios (stories) of each release. Each one costs CI some
-// seconds, so a release has only those that depend on its own code or schema.
-var pastReleases = []pastRelease{
-	{"d6a5c46", 15, map[string]func(*rollout, build){
-		"one subscriber":           upgradeOne,
-		"several subscribers":      upgradeSeveral,
-		"back to stay":             func(r *rollout, old build) { rollBack(r, old, false) },
-		"back and forward again":   func(r *rollout, old build) { rollBack(r, old, true) },
-		"old beside a named group": oldBesideGroup,
-		"into a group and back":    intoGroupAndBack,
-	}},
-	{"eef4229", 18, map[string]func(*rollout, build){
-		"one subscriber": upgradeOne,
-		"named groups":   upgradeGroups,
-		"an added type":  deployAddedType,
-		"back to stay":   func(r *rollout, old build) { rollBack(r, old, false) },
-	}},
-	{"2e0f8cf", 25, map[string]func(*rollout, build){
-		"a dropped type":      dropTypeByRollback,
-		"a rename and a move": renameAndMove,
-		"one subscriber":      upgradeOne,
-		"named groups":        upgradeGroups,
-		"an added type":       deployAddedType,
-		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
-	}},
-	{"8984b64d", 26, map[string]func(*rollout, build){
-		"a rename and a move": renameAndMove,
-		"a moved pattern":     movePatternBackAndForth,
-		"one subscriber":      upgradeOne,
-		"named groups":        upgradeGroups,
-		"an added type":       deployAddedType,
-		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
-	}},
-	{"9097a3c6", 28, map[string]func(*rollout, build){
-		"a group, and back":   upgradeAndRollBack,
-		"a rename and a move": renameAndMove,
-		"one subscriber":      upgradeOne,
-		"named groups":        upgradeGroups,
-		"an added type":       deployAddedType,
-		"back to stay":        func(r *rollout, old build) { rollBack(r, old, false) },
-	}},
-	{"26651c40", 28, map[string]func(*rollout, build){
-		"a group, and back":   upgradeAndRollBack,
-		"a rename and a move": renameAndMove,
-		"one subscriber":      upgradeOne,
-		"named groups":        upgradeGroups,
-		"an added type":       deployAddedType,
-	}},
-	{"33aeb459", 28, map[string]func(*rollout, build){
-		"a group, and back":   upgradeAndRollBack,
-		"a rename and a move": renameAndMove,
-		"one subscriber":      upgradeOne,
-		"named groups":        upgradeGroups,
-		"an added type":       deployAddedType,
-	}},
-}
-
-// TestUpgrade replaces each past release by this build and back, while events are published.
+// TestUpgrade replaces the last release by this build and back, while events are published. No
+// story may lose, repeat or reorder an event.
 func TestUpgrade(t *testing.T) {
 	tier.In(t, tier.Upgrade)
-	for _, release := range pastReleases {
-		t.Run(release.commit, func(t *testing.T) {
-			// Build before any story runs, because the compiler would starve it of CPU.
-			old := buildRelease(t, release.commit)
+	// Build before any story runs, because the compiler would starve it of CPU.
+	old := buildRelease(t, lastCommit)
+	for name, story := range map[string]func(*rollout, build){
+		"a group, and back":      upgradeAndRollBack,
+		"one subscriber":         func(r *rollout, old build) { share(r, old, "a") },
+		"several subscribers":    func(r *rollout, old build) { share(r, old, "a", "b", "c") },
+		"back to stay":           func(r *rollout, old build) { rollBack(r, old, false) },
+		"back and forward again": func(r *rollout, old build) { rollBack(r, old, true) },
+		"named groups":           upgradeGroups,
+		"an added type":          deployAddedType,
+		"a dropped type":         dropTypeByRollback,
+		"a rename and a move":    renameAndMove,
+		"a moved pattern":        movePatternBackAndForth,
+	} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			for name, story := range release.stories {
-				t.Run(name, func(t *testing.T) {
-					t.Parallel()
-					story(newRollout(t, old, release), old)
-				})
-			}
+			story(newRollout(t, old), old)
 		})
 	}
 }
@@ -102,7 +51,7 @@ func buildRelease(t *testing.T, commit string) build {
 		t.Fatal(err)
 	}
 	commands := documented.Code(t, "../../docs/upgrading.md")["Special cases"][""] // the last block
-	commands = strings.NewReplacer("https://github.com/outbox/outbox", `"$1"`, "9097a3c6", commit).Replace(commands)
+	commands = strings.NewReplacer("https://github.com/outbox/outbox", `"$1"`, "COMMIT", commit).Replace(commands)
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", commands, "sh", checkout)
 	cmd.Dir = t.TempDir()
 	out, err := cmd.CombinedOutput()
@@ -130,51 +79,26 @@ func upgradeAndRollBack(r *rollout, old build) {
 	r.finish(old, "a", "b")
 }
 
-// Old and new replicas of a lone subscriber share the work.
-func upgradeOne(r *rollout, old build) {
-	first := r.worker(old, "", "a")
-	r.causeFailures("a")
+// Old and new replicas share the work.
+func share(r *rollout, old build, sinks ...string) {
+	first := r.worker(old, "", sinks...)
+	r.causeFailures(sinks...)
 	r.do(thisBuild, "migrate up")
-	second := r.worker(thisBuild, "", "a")
+	second := r.worker(thisBuild, "", sinks...)
 	r.flows(first, "a")
 	r.flows(second, "a")
 	first.stop()
-	r.causeFailures("a")
-	third := r.worker(old, "", "a")
+	r.causeFailures(sinks...)
+	third := r.worker(old, "", sinks...)
 	r.flows(third, "a")
 	second.stop()
-	r.causeFailures("a")
-	r.flows(r.worker(thisBuild, "", "a"), "a")
-	r.finish(thisBuild, "a")
-}
-
-// New replicas of several subscribers stand by until the old ones have stopped.
-func upgradeSeveral(r *rollout, old build) {
-	first := r.worker(old, "", "a", "b", "c")
-	second := r.worker(old, "", "a", "b", "c")
-	r.causeFailures("a", "b", "c")
-	r.do(old, "pause c")
-	r.causeFailures("a", "b")
-	r.do(thisBuild, "migrate up")
-	third := r.worker(thisBuild, "", "a", "b", "c")
-	first.stop()
-	r.flows(second, "a")
-	if n := r.calls(third, "a"); n > 0 {
-		r.Errorf("the new worker delivered %d events beside an old one", n)
-	}
-	second.stop()
-	r.flows(third, "a")
-	r.causeFailures("a", "b")
-	if n := r.calls(third, "c"); n > 0 {
-		r.Errorf("the paused subscriber got %d events", n)
-	}
-	r.do(old, "resume c")
-	r.finish(old, "a", "b", "c")
+	r.causeFailures(sinks...)
+	r.flows(r.worker(thisBuild, "", sinks...), "a")
+	r.finish(thisBuild, sinks...)
 }
 
 // The pause keeps events unpublished that the other subscribers have got or failed.
 func rollBack(r *rollout, old build, forward bool) {
-	r.mayRepeat = true
 	r.do(thisBuild, "migrate up")
 	first := r.worker(thisBuild, "", "a", "b", "c")
 	r.causeFailures("a", "b", "c")
@@ -192,7 +116,7 @@ func rollBack(r *rollout, old build, forward bool) {
 		second.stop()
 		r.flows(third, "a")
 	} else {
-		for range migrations.Latest - r.release.schema {
+		for range migrations.Latest - lastSchema {
 			r.do(thisBuild, "migrate down")
 		}
 		r.do(old, "migrate up")
@@ -201,50 +125,13 @@ func rollBack(r *rollout, old build, forward bool) {
 	r.finish(operator, "a", "b", "c")
 }
 
-// The old worker publishes, and the old commands delete, while a named group is down.
-func oldBesideGroup(r *rollout, old build) {
-	r.do(thisBuild, "migrate up")
-	unnamed := r.worker(old, "", "a")
-	r.flows(unnamed, "a")
-	named := r.worker(thisBuild, "--group search --since 1h", "b")
-	r.causeFailures("a", "b")
-	named.stop()
-	dead := r.causeFailures("a")
-	r.do(old, fmt.Sprintf("dead discard %d --yes", dead))
-	r.discarded = delivery{"a", dead}
-	r.flows(unnamed, "a")
-	r.do(old, "archive --older-than 1ms")
-	r.worker(thisBuild, "--group search", "b")
-	r.finish(old, "a", "b")
-}
-
-func intoGroupAndBack(r *rollout, old build) {
-	first := r.worker(old, "", "a")
-	r.causeFailures("a")
-	first.stop()
-	r.do(thisBuild, "migrate up")
-	r.do(thisBuild, "group rename '' billing")
-	second := r.worker(thisBuild, "--group billing", "a")
-	r.causeFailures("a")
-	r.flows(second, "a")
-	second.stop()
-	r.do(thisBuild, "group rename billing ''")
-	for range migrations.Latest - r.release.schema {
-		r.do(thisBuild, "migrate down")
-	}
-	r.flows(r.worker(old, "", "a"), "a")
-	r.finish(old, "a")
-}
-
 // Named groups are upgraded one by one. One of them is down during the migration. The workers have
 // only the function grants that their release needs, and must still publish scheduled events.
 func upgradeGroups(r *rollout, old build) {
 	role, asWorker := r.db.AsRole(r.T)
 	r.db.Exec(r.T, fmt.Sprintf(`GRANT USAGE ON SCHEMA events TO %s; GRANT ALL ON ALL TABLES IN SCHEMA events TO %[1]s;
 		GRANT SELECT ON ALL SEQUENCES IN SCHEMA events TO %[1]s`, role))
-	if r.release.schema >= 19 {
-		r.db.Exec(r.T, "GRANT EXECUTE ON FUNCTION events.outbox_move_due TO "+role)
-	}
+	r.db.Exec(r.T, "GRANT EXECUTE ON FUNCTION events.outbox_move_due TO "+role)
 	billing := "--database-url " + asWorker.URL + " --group billing --since 1h"
 	search := "--database-url " + asWorker.URL + " --group search --since 1h"
 	oldBilling := r.worker(old, billing, "a", "b")
@@ -322,7 +209,7 @@ func (r *rollout) replace(running deployedWorker, b build, flags string) deploye
 }
 
 // The new release renames one sink, and moves a type of another to a third. All three post to the
-// same receiver. Only the rollback to the old release may repeat events.
+// same receiver.
 func renameAndMove(r *rollout, old build) {
 	before := "--group shop --since 1h" + r.sinkOf("z", "Paid,Fails,Dies") + r.sinkOf("y", "Other,Refunded")
 	after := "--group shop --sink-former-name a=z" + r.sinkOf("a", "Paid,Fails,Dies") + r.sinkOf("y", "Other") + r.sinkOf("x", "Refunded")
@@ -331,20 +218,17 @@ func renameAndMove(r *rollout, old build) {
 	r.publish(101, "Fails")
 	r.do(thisBuild, "migrate up")
 	running = r.replace(running, thisBuild, after)
-	r.checkOrder()
-	r.mayRepeat = true
 	running = r.replace(running, old, before)
 	r.replace(running, thisBuild, after)
 	r.finish(thisBuild, "a")
 }
 
-// Each version of Outbox reverts a move that the other has made, and no event is repeated. The old
-// one moves a pattern without a declaration.
+// Each version of Outbox reverts a move that the other has made.
 func movePatternBackAndForth(r *rollout, old build) {
 	before := "--group shop --since 1h" + r.sinkOf("a", "Paid,Fails,Dies,Other,Refund*")
 	after := "--group shop --since 1h" + r.sinkOf("a", "Paid,Fails,Dies,Other")
 	r.fixed["Refunded"] = true
-	running := r.replace(r.worker(old, before), old, after+r.sinkOf("x", "Refund*"))
+	running := r.replace(r.worker(old, before), old, after+r.sinkOf("x", "Refund*")+" --sink-former-subscriber x=a")
 	r.do(thisBuild, "migrate up")
 	running = r.replace(running, thisBuild, before)
 	running = r.replace(running, thisBuild, after+r.sinkOf("y", "Refund*")+" --sink-former-subscriber y=a")

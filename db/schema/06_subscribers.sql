@@ -23,8 +23,7 @@ CREATE TABLE events.outbox_subscriber (
 
     -- The subscriber skips events whose published_at is before `since`, which is normally infinity
     -- in the unnamed group, and -infinity in a named group. A finite time asks for a backfill, a
-    -- walk through the table that turns the time into bits or owed rows. The backfill also removes
-    -- dropped types from `patterns`.
+    -- walk through the table that turns the time into bits or owed rows.
     since           TIMESTAMPTZ NOT NULL DEFAULT 'infinity',
     walked          BIGINT,       -- the id that the backfill has reached
     missing_since   TIMESTAMPTZ,  -- when its group started without it
@@ -46,21 +45,21 @@ CREATE TABLE events.outbox_subscriber (
     -- True until the subscriber has claimed the events of its types that had no subscriber.
     claims          BOOLEAN NOT NULL DEFAULT true,
 
-    -- For each type, whether the subscriber gets events from the inbox. Workers of earlier releases
-    -- do not update the column, so it is valid only while its keys equal `types`.
+    -- For each type, whether the subscriber gets events from the inbox. The column is valid only
+    -- while its keys equal `types`.
     received        JSONB,
 
     -- Deploys (09_deploys.sql). A move hands a type, with its backlog, to another subscriber.
     registration    BIGINT,                        -- the group's fencing token
     known_types     TEXT[] NOT NULL DEFAULT '{}',  -- its present and its dropped types
-    moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- the types that have moved to it or from it
-    moved_except    TEXT[] NOT NULL DEFAULT '{}',  -- the exceptions to those patterns
+    moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- unused, but workers of schema 28 read it
+    moved_except    TEXT[] NOT NULL DEFAULT '{}',  -- likewise
     former_names    TEXT[] NOT NULL DEFAULT '{}',  -- without the group
 
     -- Its attempts and delays, for display only. Workers use their own configuration.
     retry_schedule  JSONB,
 
     -- Which subscribers have had its types before, and whether the progress moved, so that a
-    -- version can be reverted. Only workers of schema 26 need moved_types and moved_except.
+    -- version can be reverted.
     links           JSONB NOT NULL DEFAULT '[]'
 );

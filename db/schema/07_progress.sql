@@ -45,7 +45,7 @@ CREATE INDEX outbox_owed_onward_idx
 ON events.outbox_owed (subscriber, outbox_id)
 WHERE onward AND isfinite(next_retry_at);
 
--- Enforces two rules for new owed rows, whichever release writes them:
+-- Enforces two rules for new owed rows:
 --   1. An event does not count as having no subscriber if a named group wants it, or if a missing
 --      subscriber has handled it. That subscriber would claim the event again when it returns.
 --   2. An onward row replaces a plain row. ON CONFLICT DO NOTHING would lose the later events.
@@ -110,7 +110,7 @@ CREATE TABLE events.outbox_receipt (
     PRIMARY KEY (outbox_id, subscriber)
 );
 
--- Progress as schema 10 stored it. A worker converts such rows after an upgrade, and adds none.
+-- Unused, but workers of schema 28 look at this table when they start.
 CREATE TABLE events.outbox_delivery (
     outbox_id   BIGINT NOT NULL REFERENCES events.outbox (id) ON DELETE CASCADE,
     subscriber  TEXT NOT NULL,

@@ -118,7 +118,7 @@ $$;
 -- The checkpoint keeps all ids above its anchor, because a restored sequence continues from the
 -- newest event. Nothing is written if another session has changed or locked the checkpoint.
 --
--- Only workers of earlier releases call this function. Later ones share the query ScanUnmarked.
+-- No worker calls this function, but those of schema 28 need its grant. See the query ScanUnmarked.
 CREATE FUNCTION events.outbox_advance(
     subscriber_name TEXT, from_id BIGINT, to_id BIGINT, only_unpublished BOOLEAN, most INTEGER,
     OUT reached BIGINT, OUT advanced BOOLEAN)

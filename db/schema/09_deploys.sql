@@ -4,9 +4,9 @@
 -- and the other's workers are standbys, which wait to take over. Periods keep the events that only
 -- one version wants, and fencing keeps a replaced version from writing.
 --
--- Triggers on outbox_subscriber do this work, because the worker that registers can have an older
--- Outbox version. They rely on firing in the order of their names: outbox_end_registration,
--- outbox_follow_subscriber, outbox_keep_dropped, outbox_track_subscriptions.
+-- Triggers on outbox_subscriber do this work. They rely on firing in the order of their names:
+-- outbox_end_registration, outbox_follow_subscriber, outbox_keep_dropped,
+-- outbox_track_subscriptions.
 
 -- A period is a span of time in which the working replicas skip types that a standby subscribes to,
 -- or that their version has dropped. It lasts until the subscriber's next period begins. An event
@@ -103,10 +103,9 @@ AFTER INSERT OR UPDATE OF types, missing_since OR DELETE ON events.outbox_subscr
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_follow_subscriber();
 
--- Makes the period that outbox_follow_subscriber has just begun await the dropped types, even if a
--- worker of an older Outbox version drops them. Only the types in known_types are awaited, because
--- such workers cannot tell a drop from a move. In the unnamed group, the period also gets the
--- events that were published while the subscriber was missing.
+-- Makes the period that outbox_follow_subscriber has just begun await those dropped types that are
+-- in known_types. In the unnamed group, the period also gets the events that were published while
+-- the subscriber was missing.
 CREATE FUNCTION events.outbox_keep_dropped() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp

@@ -2,8 +2,8 @@
 --
 -- A bit does not distinguish a delivered event from a skipped one. Outbox infers the difference
 -- from the types that the subscriber had at the time, and from the operators' actions in
--- outbox_action. internal/operate/delivery has the rules. A move or merge also reads the history, to
--- learn which events a subscriber has handled.
+-- outbox_action. internal/operate/delivery has the rules. A move or merge also reads the history,
+-- to learn which events a subscriber has handled.
 --
 -- The result is `unknown`, with a reason, if the history is not enough to decide:
 --   - The subscriber finished with the event before the history began. The history begins when its

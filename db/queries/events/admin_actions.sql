@@ -53,12 +53,6 @@ WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 ORDER BY w.outbox_id, w.subscriber
 FOR UPDATE;
 
--- name: AwaitOldWorkers :exec
--- Takes the lock under which workers of schema version 15 write owed rows. Run it before removing
--- an onward row, because those workers rely on that row to cover later events. Newer workers never
--- wait for this lock.
-SELECT pg_advisory_xact_lock(sqlc.arg(lock_key)::int, 0);
-
 -- name: LimitIdling :exec
 -- Makes the server end this transaction, and so release its locks, if the client freezes.
 SELECT set_config('idle_in_transaction_session_timeout', '10s', true);
@@ -347,7 +341,8 @@ WHERE w.outbox_id = delivery.id
 
 -- name: ReceiversOf :many
 -- Returns the subscribers to which each given event can be resent: those that want its type and are
--- done with it. It considers the given subscriber or, if that is empty, all that are not missing.
+-- done with it. It considers the given subscriber or, if that is empty, all that are not missing,
+-- and whose types are known.
 -- rule:pending
 -- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 SELECT o.id, s.name
@@ -358,15 +353,7 @@ WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     AND (o.published_at < s.since OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
     AND CASE
         WHEN sqlc.arg(subscriber)::text <> '' THEN s.name = sqlc.arg(subscriber)::text
-        WHEN s.missing_since IS NOT NULL THEN false
-        WHEN s.types IS NOT NULL THEN true
-        -- Workers of schema version 15 record their types only in events.outbox_type.
-        ELSE s.name = ANY (
-            COALESCE(
-                (SELECT t.subscribers FROM events.outbox_type t WHERE t.event_type = o.event_type),
-                ARRAY[s.name]
-            )
-        )
+        ELSE s.missing_since IS NULL AND s.types IS NOT NULL
     END
     AND NOT EXISTS (
         SELECT FROM events.outbox_owed w

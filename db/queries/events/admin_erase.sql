@@ -133,9 +133,8 @@ WHERE id = ANY (sqlc.arg(ids)::uuid[]);
 
 -- name: CountMinutesQuoting :one
 -- Counts the rows of per-minute statistics that may quote the given aggregates. `counts -> 'away'`
--- holds the error of each unavailable receiver. Earlier releases of Outbox did not record which
--- aggregate caused an error, so such errors count too. The query scans the whole table, which holds
--- one day.
+-- holds the error of each unavailable receiver. An error that names no aggregate counts too. The
+-- query scans the whole table, which holds one day.
 SELECT count(*)
 FROM events.outbox_minute m
 WHERE EXISTS (

@@ -155,8 +155,8 @@ WHERE u.group_name = '';
 -- rule:pending
 -- Index: outbox_pkey.
 WITH
--- owed: adds owed rows for the published events that the group has not received. The archive and
--- workers of schema version 15 would otherwise treat those events as done.
+-- owed: adds owed rows for the published events that the group has not received. The archive
+-- would otherwise treat those events as done.
 owed AS (
     INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
     SELECT e.id, s.name, e.aggregate_type, e.aggregate_id, false

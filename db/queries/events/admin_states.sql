@@ -87,20 +87,8 @@ LEFT JOIN events.outbox_subscriber s ON s.name = n.name
 ORDER BY n.name COLLATE "C";
 
 -- name: SubscribersOfTypes :many
--- Returns the subscribers that want each given event type. Workers of schema version 15 register no
--- types, so their subscribers appear to want every type. For such a subscriber, passed_over is true
--- if events.outbox_type shows that the type was delivered only to other subscribers.
-SELECT
-    t.event_type::text AS event_type,
-    s.name,
-    (
-        s.types IS NULL
-        AND EXISTS (
-            SELECT FROM events.outbox_type k
-            WHERE k.event_type = t.event_type
-                AND s.name <> ALL (k.subscribers)
-        )
-    )::boolean AS passed_over
+-- Returns the subscribers that want each given event type.
+SELECT t.event_type::text AS event_type, s.name
 FROM (SELECT unnest(sqlc.arg(event_types)::text[]) AS event_type) t
 JOIN events.outbox_subscriber s ON t.event_type LIKE ANY (s.patterns);
 

@@ -19,8 +19,7 @@ FROM events.outbox_subscriber s
 ORDER BY s.name;
 
 -- name: SubscribedTypes :one
--- Returns a subscriber's event types. The result is NULL if only workers before schema version 16
--- have run it, because they register no types.
+-- Returns a subscriber's event types. The result is NULL if no worker has recorded them.
 -- Index: outbox_subscriber_pkey.
 SELECT s.types
 FROM events.outbox_subscriber s
@@ -69,10 +68,6 @@ receipts AS (
 UPDATE events.outbox_subscriber s
 SET name = sqlc.arg(new_name)::text
 WHERE s.name = sqlc.arg(name)::text;
-
--- name: MayRenameAttempts :one
--- Reports whether the role may run RenameAttempts.
-SELECT has_column_privilege('events.outbox_attempt', 'subscriber', 'UPDATE')::boolean;
 
 -- name: RenameAttempts :exec
 -- Renames a subscriber in the history of failed attempts, skipping rows that would become

@@ -6,19 +6,10 @@
 -- event. db/schema/14_subscription_history.sql defines the table.
 
 -- name: SubscriptionsAccess :one
--- Reports whether the history table exists in its present form, and whether the role may read and
--- prune it.
+-- Reports whether the role may read and prune the history.
 SELECT
-    EXISTS (
-        SELECT FROM pg_catalog.pg_attribute a
-        WHERE a.attrelid = to_regclass('events.outbox_subscription') AND a.attname = 'ceded'
-    )::boolean AS present,
-    COALESCE(
-        has_table_privilege(to_regclass('events.outbox_subscription'), 'SELECT'), false
-    )::boolean AS readable,
-    COALESCE(
-        has_table_privilege(to_regclass('events.outbox_subscription'), 'DELETE'), false
-    )::boolean AS prunable;
+    has_table_privilege('events.outbox_subscription', 'SELECT') AS readable,
+    has_table_privilege('events.outbox_subscription', 'DELETE') AS prunable;
 
 -- name: SubscriptionsOfEvent :many
 -- Returns the whole history, with the state that one event had when each row was recorded.

@@ -9,13 +9,11 @@
 
 -- name: CloseGate :one
 -- Takes the gate's lock. Each attempt waits up to 200 ms for the sessions that hold the lock. If
--- all attempts time out, held_by_other reports whether another worker has closed the gate. pg_locks
--- shows the lock's two keys as classid and objid. The query must read no table, because it would
--- hold the table's lock while it waits.
+-- all attempts time out, held_by_other reports whether another worker has closed the gate. The
+-- query must read no table, because it would hold the table's lock while it waits.
 --
--- Reading pg_locks costs as much as all the rest. So the gate's holder also takes the lock
--- closed_key, for which nobody queues, and which others can therefore test directly. Workers of
--- schema 26 and earlier do not take it.
+-- Reading pg_locks would cost as much as all the rest. So the gate's holder also takes the lock
+-- closed_key, for which nobody queues, and which others can therefore test directly.
 WITH wait AS MATERIALIZED (
     SELECT EXISTS (
         SELECT FROM generate_series(1, sqlc.arg(attempts)::int)
@@ -25,23 +23,10 @@ WITH wait AS MATERIALIZED (
 SELECT
     w.closed::boolean AS closed,
     CASE
-    WHEN w.closed
+        WHEN w.closed
         THEN pg_advisory_lock(sqlc.arg(closed_key)::int, w.table_key) IS NULL -- always false
-    WHEN NOT pg_try_advisory_xact_lock_shared(sqlc.arg(closed_key)::int, w.table_key) THEN true
-    ELSE EXISTS (
-        SELECT FROM pg_catalog.pg_locks l
-        WHERE l.locktype = 'advisory'
-            AND l.granted
-            AND l.objsubid = 2
-            AND l.mode = 'ExclusiveLock'
-            AND l.database = (
-                SELECT d.oid
-                FROM pg_catalog.pg_database d
-                WHERE d.datname = current_database()
-            )
-            AND l.classid::bigint = sqlc.arg(lock_key)::bigint
-            AND l.objid = 'events.outbox'::regclass::oid
-    ) END::boolean AS held_by_other
+        ELSE NOT pg_try_advisory_xact_lock_shared(sqlc.arg(closed_key)::int, w.table_key)
+    END::boolean AS held_by_other
 FROM wait w;
 
 -- name: OpenGate :exec

@@ -7,8 +7,6 @@
 -- objsubid = 2:
 --
 --   (lock_key, 0)           Ownership. Replicas share it; a single worker holds it exclusively.
---   (lock_key, table OID)   Ownership in schema version 10. Current workers share it, so that they
---                           never run beside a worker of that version.
 --   (setup_key, setup)      Advertises a fingerprint of the replica's configuration.
 --   (program_key, program)  Advertises which program the worker runs.
 --   (member_key, 0)         Shared by the working replicas, so that they can be counted.
@@ -34,38 +32,26 @@ SELECT
     pg_backend_pid() AS pid,
     (CASE
         WHEN pg_is_in_recovery() THEN false
-        WHEN NOT pg_try_advisory_lock_shared(
-            sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int
-        )
-        THEN false
         ELSE pg_try_advisory_lock(sqlc.arg(lock_key)::int, 0)
     END)::boolean AS owned;
 
 -- name: TryHold :one
 -- Like TryOwn, for a pooled worker: the locks last until the transaction ends. application_name is
--- set for the session, because it must survive when the worker renews its transaction. to_regclass
--- does not lock the table.
+-- set for the session, because it must survive when the worker renews its transaction.
 SELECT
     (CASE
         WHEN pg_is_in_recovery() THEN 'recovery'
-        WHEN NOT pg_try_advisory_xact_lock_shared(
-            sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int
-        )
-        THEN 'busy'
         WHEN NOT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, 0) THEN 'busy'
         WHEN set_config('application_name', sqlc.arg(application)::text, false) IS NOT NULL
         THEN 'owned'
     END)::text AS state;
 
 -- name: DescribeHold :one
--- Returns what a worker needs after TryHold has made it the owner.
---
---   table_key        The table's OID, or 0 if the table is missing.
---   subscriber_keys  The second keys of the locks that HoldSubscribers would take.
+-- Returns what a worker needs after TryHold has made it the owner. subscriber_keys has the second
+-- keys of the locks that HoldSubscribers would take.
 SELECT
     pg_backend_pid() AS pid,
     pg_postmaster_start_time()::timestamptz AS server_started,
-    COALESCE(to_regclass('events.outbox')::oid::int, 0)::int AS table_key,
     ARRAY(
         SELECT hashtext(name)
         FROM unnest(sqlc.arg(subscribers)::text[]) AS name
@@ -125,10 +111,6 @@ SELECT
     pg_backend_pid() AS pid,
     (CASE
         WHEN pg_is_in_recovery() THEN false
-        WHEN NOT pg_try_advisory_lock_shared(
-            sqlc.arg(lock_key)::int, to_regclass('events.outbox')::oid::int
-        )
-        THEN false
         ELSE pg_try_advisory_lock_shared(sqlc.arg(lock_key)::int, 0)
             AND pg_try_advisory_lock_shared(sqlc.arg(setup_key)::int, sqlc.arg(setup)::int)
     END)::boolean AS owned,

@@ -65,7 +65,7 @@ FROM (
     ) request
     CROSS JOIN LATERAL (
         SELECT
-            r.name, r.erasures, r.patterns, r.registration, r.since, r.paused_at, r.walked,
+            r.name, r.erasures, r.registration, r.since, r.paused_at, r.walked,
             r.unread, r.anchor_id, r.anchor_at,
             LEAST(
                 (
@@ -94,7 +94,6 @@ FROM (
         SELECT
             s.name::text AS name,
             s.erasures::bigint AS erasures,
-            s.patterns::text[] AS patterns,
             s.registration::bigint AS registration,
             s.since::timestamptz AS since,
             s.paused_at IS NOT NULL AS paused,

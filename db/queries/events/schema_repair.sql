@@ -250,7 +250,7 @@ WHERE k.conrelid = to_regclass('events.outbox_owed')
 GROUP BY k.confrelid;
 
 -- name: ForgetOrphanedDeliveries :exec
--- Deletes the delivery records of schema version 10 whose event no longer exists. A record that is
+-- Deletes the rows of events.outbox_delivery whose event no longer exists. A record that is
 -- older than its event is deleted too: the id was reused, and a subscriber would miss the new
 -- event.
 DELETE FROM events.outbox_delivery d
@@ -266,8 +266,7 @@ DELETE FROM events.outbox_attempt a
 WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = a.outbox_id);
 
 -- name: ForgetOrphanedOwed :many
--- Deletes the owed rows of events that no longer exist, and counts them for each subscriber. Run
--- AwaitOldWorkers first.
+-- Deletes the owed rows of events that no longer exist, and counts them for each subscriber.
 -- Index: outbox_aggregate_idx.
 WITH
 -- lost: deletes the rows whose id is gone, or now belongs to another aggregate.

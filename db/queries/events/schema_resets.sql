@@ -85,11 +85,9 @@ SELECT COALESCE(
 
 -- name: Endpoints :one
 -- Returns the Neon endpoint that an operator has declared to be production, and the server's own.
--- Either can be ''. to_jsonb lets the query run on schemas that lack the column.
+-- Either can be ''.
 SELECT
-    COALESCE(
-        (SELECT to_jsonb(m) ->> 'production_endpoint' FROM events.outbox_meta m), ''
-    )::text AS production,
+    COALESCE((SELECT m.production_endpoint FROM events.outbox_meta m), '')::text AS production,
     COALESCE(current_setting('neon.endpoint_id', true), '')::text AS server;
 
 -- name: DeclareProduction :execrows

@@ -15,13 +15,12 @@
 -- any query that writes. db/schema/09_deploys.sql defines the table.
 
 -- name: PeriodsOfGroup :many
--- Returns the periods of all subscribers of a group, each subscriber's oldest first. to_jsonb lets
--- the query run on schemas that lack known_types, where groups can be renamed too.
+-- Returns the periods of all subscribers of a group, each subscriber's oldest first.
 SELECT
     p.subscriber, p.number, p.since, p.served, p.awaited,
     COALESCE(lower(p.unread), -9223372036854775807)::bigint AS first_id,
     ARRAY(
-        SELECT jsonb_array_elements_text(to_jsonb(s) -> 'known_types')
+        SELECT unnest(s.known_types)
         FROM events.outbox_subscriber s
         WHERE s.name = p.subscriber
     )::text[] AS known_types

@@ -45,7 +45,7 @@ DELETE FROM events.outbox_replica w
 WHERE w.worker = sqlc.arg(worker)::uuid;
 
 -- name: MayReadReports :one
--- Reports whether the table exists and the role may read it. Older schemas do not have the table.
+-- Reports whether the table exists and the role may read it.
 SELECT COALESCE(
     has_table_privilege(to_regclass('events.outbox_replica')::oid, 'SELECT'), false
 )::boolean;

@@ -262,16 +262,11 @@ WHERE s.name = sqlc.arg(subscriber)::text
     AND last.recorded_at < now();
 
 -- name: ReasonsAccess :one
--- Reports whether the log and the history exist, and whether the role may read or extend them.
+-- Reports whether the role may read or extend the log and the history.
 SELECT
-    COALESCE(has_table_privilege(to_regclass('events.outbox_action'), 'SELECT'), false)::boolean
-        AS reads_log,
-    COALESCE(has_table_privilege(h.attrelid, 'SELECT'), false)::boolean AS reads_history,
-    COALESCE(has_table_privilege(h.attrelid, 'INSERT'), false)::boolean AS writes_history
-FROM (SELECT) one
-LEFT JOIN pg_catalog.pg_attribute h
-    ON h.attrelid = to_regclass('events.outbox_subscription')
-    AND h.attname = 'ceded';
+    has_table_privilege('events.outbox_action', 'SELECT') AS reads_log,
+    has_table_privilege('events.outbox_subscription', 'SELECT') AS reads_history,
+    has_table_privilege('events.outbox_subscription', 'INSERT') AS writes_history;
 
 -- name: PreferBitmaps :exec
 -- Makes `outbox_ids && ids` use outbox_action_events_idx for the rest of the transaction. Without

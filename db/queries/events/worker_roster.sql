@@ -28,8 +28,7 @@ ORDER BY g.name;
 -- unclaimed events (those that no subscriber wanted) for the types that it wants. needs_backfill is
 -- true if only a walk can find the events that were published after `since`, and none has begun.
 SELECT
-    s.name, s.group_name, s.types, s.patterns, s.claims, s.known_types, s.former_names, s.links,
-    s.moved_types, s.moved_except,
+    s.name, s.group_name, s.types, s.claims, s.known_types, s.former_names, s.links,
     COALESCE(s.received, 'null')::jsonb AS received,
     COALESCE(s.registration, 0)::bigint AS registration,
     (s.missing_since IS NOT NULL)::boolean AS missing,
@@ -86,8 +85,8 @@ WHERE s.name = sqlc.arg(name)::text;
 -- columns.
 UPDATE events.outbox_subscriber s
 SET known_types = sqlc.arg(known_types)::text[],
-    moved_types = sqlc.arg(moved_types)::text[],
-    moved_except = sqlc.arg(moved_except)::text[],
+    moved_types = '{}',
+    moved_except = '{}',
     former_names = sqlc.arg(former_names)::text[],
     links = sqlc.arg(links)::jsonb
 WHERE s.name = sqlc.arg(name)::text;
@@ -283,46 +282,23 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text
     END;
 
 -- name: Walk :one
--- Runs the next page of a subscriber's walk:
---   - An undelivered event of a type that a worker before schema version 26 has dropped becomes the
---     subscriber's dead letter, with `reason` as the error.
+-- Runs the next page of a subscriber's walk, which SaveSubscriber has started:
 --   - In the unnamed group, a published event that the subscriber has not received gets an owed
 --     row.
 --   - In a named group, an event that was published before `since` is marked.
 --
--- There are two kinds of walk. A full walk, which SaveSubscriber starts, reads all events and
--- stores its position in `walked`. A partial walk, for a subscriber that has only dropped types,
--- reads just the events that may be unmarked, and resumes at after_id. A partial walk must not set
--- `walked`: a worker of an older Outbox version would finish it as a full walk, and then assume
--- that all bits have been written.
---
--- The last page stores the new patterns, and returns `ended`. Other pages return the id reached.
--- last_id is the highest id in the table. No row is returned if another replica is running the
--- walk, or if onward rows still need the old patterns.
+-- The last page returns `ended`. Other pages return the id reached. last_id is the highest id in
+-- the table. No row is returned if another replica is running the walk, or if onward rows have yet
+-- to be expanded.
 -- rule:pending
--- Indexes: outbox_pkey, outbox_unpublished_idx.
+-- Index: outbox_pkey.
 WITH
--- walker: locks the subscriber, and computes the ids left to scan. `whole` denotes a full walk.
+-- walker: locks the subscriber.
 walker AS MATERIALIZED (
-    SELECT
-        s.name,
-        s.group_name <> '' AS named,
-        s.patterns, s.since,
-        s.walked IS NOT NULL AS whole,
-        s.group_name = '' AND s.since = 'infinity' AS only_unpublished,
-        CASE
-            WHEN s.walked IS NULL AND s.group_name <> '' THEN events.outbox_checkpoint(s.name)
-            ELSE '{(,)}'
-        END * int8multirange(
-            int8range(
-                LEAST(COALESCE(s.walked, sqlc.arg(after_id)::bigint), 9223372036854775806),
-                NULL,
-                '()'
-            )
-        ) AS ids
+    SELECT s.name, s.group_name <> '' AS named, s.patterns, s.since, s.walked
     FROM events.outbox_subscriber s
     WHERE s.name = sqlc.arg(subscriber)::text
-        AND (s.walked IS NOT NULL OR s.patterns <> sqlc.arg(patterns)::text[])
+        AND s.walked IS NOT NULL
         AND NOT EXISTS (
             SELECT FROM events.outbox_owed o
             WHERE o.subscriber = ANY (ARRAY[s.name])
@@ -333,66 +309,34 @@ walker AS MATERIALIZED (
         )
     FOR NO KEY UPDATE OF s SKIP LOCKED
 ),
--- slice: the next page of events. Only one branch of the UNION ALL runs.
+-- slice: the next page of events.
 slice AS MATERIALIZED (
     SELECT e.id, e.event_type, e.published_at
-    FROM walker, events.outbox_ranges(walker.ids) r
-    CROSS JOIN LATERAL (
-        (
-            SELECT u.id, u.event_type, u.published_at
-            FROM events.outbox u
-            WHERE walker.only_unpublished
-                AND u.published_at IS NULL
-                AND u.id BETWEEN r.first_id AND r.last_id
-            ORDER BY u.id
-            OFFSET 0
-        )
-        UNION ALL
-        (
-            SELECT a.id, a.event_type, a.published_at
-            FROM events.outbox a
-            WHERE NOT walker.only_unpublished
-                AND a.id BETWEEN r.first_id AND r.last_id
-            ORDER BY a.id
-            OFFSET 0
-        )
-    ) e
+    FROM events.outbox e
+    WHERE e.id > (SELECT w.walked FROM walker w)
+    ORDER BY e.id
     LIMIT sqlc.arg(page_size)::bigint
 ),
 -- undelivered: the unmarked events that the normal fetch would not deliver.
 undelivered AS MATERIALIZED (
-    SELECT
-        e.id, e.aggregate_type, e.aggregate_id,
-        e.event_type LIKE ANY (sqlc.arg(patterns)::text[]) AS wanted
+    SELECT e.id, e.aggregate_type, e.aggregate_id
     FROM events.outbox e
     WHERE e.id = ANY (ARRAY(
         SELECT r.id
         FROM slice r, walker
         WHERE CASE
-            WHEN COALESCE(r.published_at, 'infinity') >= walker.since
+            WHEN NOT walker.named
+                AND r.published_at >= walker.since
                 AND r.event_type LIKE ANY (walker.patterns)
-                AND (
-                    r.published_at IS NOT NULL AND NOT walker.named
-                    OR NOT r.event_type LIKE ANY (sqlc.arg(patterns)::text[])
-                )
             THEN NOT EXISTS (SELECT FROM events.outbox_bit(walker.name, r.id))
         END
     ))
     FOR KEY SHARE OF e
 ),
--- owed: makes the wanted ones due now, and the others dead letters.
+-- owed: makes them due now.
 owed AS (
-    INSERT INTO events.outbox_owed (
-        outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-        next_retry_at
-    )
-    SELECT
-        l.id,
-        sqlc.arg(subscriber)::text,
-        l.aggregate_type, l.aggregate_id, false,
-        CASE WHEN l.wanted THEN 0 ELSE 10 END,
-        CASE WHEN NOT l.wanted THEN sqlc.arg(reason)::text END,
-        CASE WHEN l.wanted THEN now() ELSE 'infinity' END
+    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+    SELECT l.id, sqlc.arg(subscriber)::text, l.aggregate_type, l.aggregate_id, false
     FROM undelivered l
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
 ),
@@ -419,13 +363,9 @@ marked AS (
     SET bits = k.bits | EXCLUDED.bits
 )
 UPDATE events.outbox_subscriber t
-SET walked = CASE WHEN walker.whole THEN reached.id END,
-    patterns = CASE
-        WHEN reached.id IS NULL THEN sqlc.arg(patterns)::text[]
-        ELSE t.patterns
-    END,
+SET walked = reached.id,
     since = CASE
-        WHEN reached.id IS NOT NULL OR NOT walker.whole THEN t.since
+        WHEN reached.id IS NOT NULL THEN t.since
         WHEN walker.named THEN '-infinity'
         ELSE 'infinity'
     END
@@ -442,8 +382,8 @@ RETURNING
     (SELECT COALESCE(max(e.id), 0) FROM events.outbox e)::bigint AS last_id;
 
 -- name: EndNeedlessWalks :exec
--- Ends the subscribers' full walks, as Walk would, if one page shows that the table has no
--- published event. That is the case in a new outbox. Dropped types are left to a partial walk.
+-- Ends the subscribers' walks, as Walk would, if one page shows that the table has no
+-- published event. That is the case in a new outbox.
 -- Index: outbox_pkey.
 UPDATE events.outbox_subscriber s
 SET walked = NULL,

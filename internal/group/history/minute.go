@@ -46,8 +46,8 @@ type Away struct {
 	// data, so an erasure must be able to find it.
 	Event     int64     `json:"event,omitempty"`
 	Aggregate uuid.UUID `json:"aggregate,omitzero"`
-	// Paused is true during a long pause that the receiver has requested. Only older releases use
-	// such an entry. The worker's report has the pause too, and does not outlive it.
+	// Paused is true during a long pause that the receiver has requested. Readers ignore such an
+	// entry: the worker's report has the pause too, and does not outlive it.
 	Paused bool `json:"paused,omitzero"`
 }
 

@@ -104,14 +104,14 @@ func TestCatalogueGoesByRegisteredTypes(t *testing.T) {
 	o.record("", "old")
 	o.exec(`UPDATE events.outbox_type SET subscribers = '{old,forgotten,narrowed,gone}';
 		INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, missing_since) VALUES
-			('old', '', NULL, '{%}', NULL), ('old too', '', NULL, '{%}', NULL),
+			('old', '', NULL, '{%}', NULL),
 			('narrowed', '', '{Paid}', '{Paid}', NULL), ('gone', '', '{*}', '{%}', now()),
 			('a/down', 'a', '{Order*}', '{Order%}', NULL), ('a/missing', 'a', '{*}', '{%}', now()), ('b/other', 'b', '{Pay*}', '{Pay%}', NULL)`)
 	types, _, err := status.Catalogue(t.Context(), o.db.Pool)
 	if err != nil || len(types) != 1 {
 		t.Fatal(len(types), err)
 	}
-	if got := strings.Join(types[0].Subscribers, " "); got != "a/down a/missing old" {
+	if got := strings.Join(types[0].Subscribers, " "); got != "a/down a/missing" {
 		t.Errorf("subscribers: %s", got)
 	}
 }

@@ -18,17 +18,6 @@ func Patterns(types []string) []string {
 	return patterns
 }
 
-var fromLike = strings.NewReplacer(`\\`, `\`, `\%`, `%`, `\_`, `_`, `%`, `*`)
-
-// Types is the inverse of [Patterns].
-func Types(patterns []string) []string {
-	types := make([]string, len(patterns))
-	for i, pattern := range patterns {
-		types[i] = fromLike.Replace(pattern)
-	}
-	return types
-}
-
 // Uncovered returns the elements of types that can match an event that no element of served
 // matches.
 func Uncovered(types, served []string) []string {

@@ -11,11 +11,3 @@ func TestPatterns(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
-
-func TestTypesIsTheInverseOfPatterns(t *testing.T) {
-	types := []string{`Mail_*`, `100%\`, `\*_\%`, `*`}
-	got := Types(Patterns(types))
-	if !slices.Equal(got, types) {
-		t.Errorf("got %q, want %q", got, types)
-	}
-}

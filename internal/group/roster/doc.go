@@ -4,7 +4,7 @@
 //
 // Begin with the examples in testdata, which are the specification. [Program.plan] decides what a
 // deploy means, and reassign.go who gets an event of a moved type. Both are pure. [takeover.step]
-// applies a plan. A file such as schema15.go serves only a fleet that includes older workers.
+// applies a plan.
 //
 // The package uses these terms:
 //

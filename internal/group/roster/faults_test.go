@@ -13,8 +13,8 @@ import (
 // last BEGIN or COMMIT, because a repetition leaves out the transactions that are committed.
 func (f *fixture) failEach(operation func(*fixture) error, afterFailure func(statement string)) {
 	f.Helper()
-	// Errors of these do not fail a registration: see TestRegister and TestDeliveriesOfSchema10.
-	spared := []string{"rollback", "ForgetStaleReceipts", "DeliveryTable"}
+	// Errors of these do not fail a registration: see TestRegister.
+	spared := []string{"rollback", "ForgetStaleReceipts"}
 	tried := make(map[string]bool)
 	for {
 		var path, failed string

@@ -63,7 +63,7 @@ func (f *fixture) empty() {
 		DELETE FROM events.outbox; DELETE FROM events.outbox_subscriber; DELETE FROM events.outbox_group;
 		DELETE FROM events.outbox_mark; DELETE FROM events.outbox_owed; DELETE FROM events.outbox_receipt;
 		DELETE FROM events.outbox_period; DELETE FROM events.outbox_subscription; DELETE FROM events.outbox_action;
-		DELETE FROM events.outbox_attempt; DELETE FROM events.outbox_delivery;
+		DELETE FROM events.outbox_attempt;
 		UPDATE events.outbox_meta SET adopted_up_to = NULL;
 		INSERT INTO events.outbox_group (name, number) VALUES ('shop', 1), ('crm', 2);
 		SELECT setval('events.outbox_id_seq', 1, false), pg_advisory_unlock_all()`)
@@ -109,7 +109,7 @@ func pagesOfTwo(r *Registrar) {
 }
 
 func (f *fixture) worker(release string, options ...option) *Registrar {
-	r := &Registrar{Program: *programOf(f.group, release), Pool: f.conn, Sequence: "events.outbox_id_seq"}
+	r := &Registrar{Program: *programOf(f.group, release), Sequence: "events.outbox_id_seq"}
 	r.Log = zerolog.New(&f.logs)
 	for _, apply := range options {
 		apply(r)

@@ -27,7 +27,7 @@ func TestConflicts(t *testing.T) {
 		{"a hook cannot join the unnamed group", named, "a=P", true, other(unnamed, "b", "P"), "outbox group rename"},
 		{"a group without a hook can join it", named, "a=P", false, other(unnamed, "b", "P"), ""},
 		{"a hook can join a named group", named, "a=P", true, other("crm", "crm/b", "P"), ""},
-		{"a subscriber of schema 15 is in the unnamed group too", named, "a=P", true, other(unnamed, "b"), "group rename"},
+		{"a subscriber without types is in the unnamed group too", named, "a=P", true, other(unnamed, "b"), "group rename"},
 		{"a hook can join the service's own poller", named, "a=P", true, other(unnamed, groups.OwnPoller), ""},
 		{"a subscriber with types is not that poller", named, "a=P", true, other(unnamed, groups.OwnPoller, "P"), "group rename"},
 		{"a stored name belongs to one group", unnamed, "crm/a=P", false, other("crm", "crm/a", "P"), "choose another name"},

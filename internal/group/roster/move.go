@@ -65,7 +65,7 @@ func (e Editor) readProgress(ctx context.Context, involved changes, ids []int64)
 			_, requested := requests[row.ID]
 			events[row.ID].progress[name] = progress{
 				subscriber:  name,
-				readsBefore: periods.Matches(c.before.readTypes, row.EventType),
+				readsBefore: c.before.hasUnknownTypes() || periods.Matches(c.before.types, row.EventType),
 				readsNow:    periods.Matches(c.after.types, row.EventType),
 				unread:      row.Unread,
 				owed:        row.Owed,

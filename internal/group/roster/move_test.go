@@ -88,14 +88,5 @@ func TestMove(t *testing.T) {
 			f.deploy(after)
 			f.wantUndelivered("ledger: 4=retry; refunds: 2=dead 3=retry")
 		}},
-		{"a move by a worker of schema 26, which writes no links, is reverted", named, func(f *fixture) {
-			f.deploy(before)
-			f.deploy(after)
-			f.exec("UPDATE events.outbox_subscriber SET links = '[]'")
-			f.publish("Refund Refund")
-			f.process("refunds", 1)
-			f.deploy(before)
-			f.wantUndelivered("ledger: 2")
-		}},
 	})
 }

@@ -125,6 +125,9 @@ func TestExamples(t *testing.T) {
 				var results []string
 				s, results, _ = deploy(s, release)
 				for _, result := range results {
+					if verb == "start" && strings.HasPrefix(result, "as a standby") {
+						continue // A first version has nobody to stand by for.
+					}
 					got.WriteString("    " + result + "\n")
 				}
 			}

@@ -29,11 +29,8 @@ const (
 // A change can affect many events, so it proceeds in pages.
 type Registrar struct {
 	Program
-	// Pool and OnPublished are used if the registration itself marks events as published.
-	Pool        pgsession.Beginner
-	OnPublished func(ctx context.Context, tx pgx.Tx, ids []int64) error
-	Sequence    string // the qualified name of the sequence of events.outbox.id
-	Log         zerolog.Logger
+	Sequence string // the qualified name of the sequence of events.outbox.id
+	Log      zerolog.Logger
 
 	warned   []string // the keys of the warnings that have been logged
 	advancer checkpoint.Advancer
@@ -83,7 +80,6 @@ func (r *Registrar) Register(ctx context.Context, conn *pgx.Conn, number int16) 
 	t.report()
 	r.BeginNow = false // If a failover loses the subscribers, they must not skip events again.
 
-	r.convertDeliveries(ctx, q)
 	// A receipt whose event is gone would make a handler skip a new event that reuses the id.
 	err = r.repeat(ctx, func(ctx context.Context, pageSize int64) (bool, error) {
 		deleted, err := q.ForgetStaleReceipts(ctx, pageSize)

@@ -144,20 +144,13 @@ func TestRegister(t *testing.T) {
 			f.deployIn(named, "ledger=Paid")
 			f.wantLogs("unnamed_group_remains subscriber:ledger")
 		}},
-		{"a subscriber of schema 15 gets its types from the takeover, not from a standby", unnamed, func(f *fixture) {
+		{"a subscriber without types gets its types from the takeover, not from a standby", unnamed, func(f *fixture) {
 			f.exec("INSERT INTO events.outbox_subscriber (name) VALUES ('ledger')")
 			f.standBy("ledger=Paid")
 			f.publish("Paid Paid Login")
 			f.stamp(1)
 			f.deploy("ledger=Paid")
 			f.wantUndelivered("ledger: 2")
-		}},
-		{"a type that a worker of schema 25 was dropping is still read", named, func(f *fixture) {
-			f.deploy("ledger=Paid")
-			f.exec("UPDATE events.outbox_subscriber SET patterns = '{Paid,Refund}'")
-			f.publish("Refund")
-			f.deploy("ledger=Paid,Login")
-			f.wantUndelivered("ledger: 1")
 		}},
 	})
 }

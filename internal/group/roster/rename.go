@@ -37,7 +37,7 @@ func RenameRows(ctx context.Context, q *eventsdb.Queries, name, newName string) 
 	if err := q.RenameSubscriber(ctx, eventsdb.RenameSubscriberParams{Name: name, NewName: newName}); err != nil {
 		return err
 	}
-	return renameAttempts(ctx, q, name, newName)
+	return q.RenameAttempts(ctx, eventsdb.RenameAttemptsParams{Name: name, NewName: newName})
 }
 
 // Merge moves all types of the subscriber otherName to the registered subscriber name, and retires
@@ -76,7 +76,7 @@ func (e Editor) Merge(ctx context.Context, group, name, otherGroup, otherName st
 	if err := e.Queries.InheritSettings(ctx, eventsdb.InheritSettingsParams{Name: name, Merged: otherName}); err != nil {
 		return err
 	}
-	if err := e.retire(ctx, otherName); err != nil || kept.isOfSchema15() {
+	if err := e.retire(ctx, otherName); err != nil || kept.hasUnknownTypes() {
 		return err
 	}
 	if err := periods.MarkServed(ctx, e.Queries, kept.periods, merged.types); err != nil {

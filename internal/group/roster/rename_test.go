@@ -107,18 +107,12 @@ func TestRename(t *testing.T) {
 			f.must(f.rename("ledger", "books"))
 			f.wantUndelivered("books: 1=dead")
 		}},
-		{"a subscriber of schema 15 still reads all types after a merge", unnamed, func(f *fixture) {
+		{"a subscriber without types still reads all types after a merge", unnamed, func(f *fixture) {
 			f.deploy("books=Paid")
 			f.exec("INSERT INTO events.outbox_subscriber (name) VALUES ('ledger')")
 			f.must(f.rename("ledger", "books"))
 			f.publish("Paid Refund")
 			f.wantUndelivered("books: 1 2")
-		}},
-		{"a role of schema 15 renames without the history of attempts", named, func(f *fixture) {
-			f.deploy("ledger=Paid")
-			f.revoke("UPDATE ON events.outbox_attempt")
-			f.must(f.rename("ledger", "books"))
-			f.wantUndelivered("books:")
 		}},
 	})
 }

@@ -72,7 +72,7 @@ func (p *Program) wantedPeriods(s state, w work) (wanted []periods.Period) {
 			}
 		}
 		added := w.moves().unmoved(sub.Name, periods.NewSet(sub.Types, served))
-		if s.mayBeOfSchema10() || stored.isOfSchema15() || added.Without(stored.waiting).IsEmpty() {
+		if stored.hasUnknownTypes() || added.Without(stored.waiting).IsEmpty() {
 			continue
 		}
 		waiting := stored.waiting.Union(added)

@@ -21,9 +21,8 @@ type state struct {
 type record struct {
 	name, group string
 	status      status
-	types       []string    // as last subscribed
+	types       []string    // as last subscribed; see [record.hasUnknownTypes]
 	activeTypes []string    // those that workers deliver now
-	readTypes   []string    // those that a fetch selects: see schema25.go
 	waiting     periods.Set // the types whose new events wait
 	periods     []periods.Period
 	received    map[string]bool // see [Program.Received]
@@ -78,11 +77,13 @@ func (s state) registration() (token int64) {
 	return token
 }
 
+// hasUnknownTypes reports whether r was registered without types, as by an adoption or a repair.
+// All events count as its own until a worker records its types.
+func (r record) hasUnknownTypes() bool { return r.status != unregistered && r.types == nil }
+
 // isOwnPoller reports whether r stands for the service's own poller, which delivered the events
 // before Outbox adopted the table.
-func (r record) isOwnPoller() bool {
-	return r.name == groups.OwnPoller && r.status != unregistered && r.types == nil
-}
+func (r record) isOwnPoller() bool { return r.name == groups.OwnPoller && r.hasUnknownTypes() }
 
 func (r record) localName() string { return groups.Local(r.group, r.name) }
 
@@ -99,7 +100,6 @@ func (r record) withTypes(types []string, moved moves) record {
 	dropped := moved.unmoved(r.name, periods.NewSet(r.types, types))
 	// Unite the smallest sets, because a union can be too large: see [periods.Set].
 	r.waiting = r.waiting.Except(types...).Union(dropped)
-	r.readTypes = slices.Concat(types, r.unfinishedDrops(types))
 	r.types = types
 	return r
 }

@@ -36,7 +36,6 @@ func readState(ctx context.Context, q *eventsdb.Queries, group string) (state, e
 		case err != nil:
 			return s, fmt.Errorf("read the subscriber %q: %w", r.name, err)
 		default:
-			r.links = append(r.links, linksOfSchema26(r, row, rows)...)
 			s.records[r.name] = r
 		}
 	}
@@ -57,7 +56,6 @@ func recordOf(row eventsdb.RosterSubscribersRow) (record, error) {
 		group:         row.GroupName,
 		status:        missing,
 		types:         row.Types,
-		readTypes:     periods.Types(row.Patterns),
 		knownTypes:    row.KnownTypes,
 		formerNames:   row.FormerNames,
 		registration:  row.Registration,
@@ -79,7 +77,7 @@ func (e Editor) saveTypes(ctx context.Context, r record, beginBackfill bool) err
 	err := e.Queries.SaveSubscriber(ctx, eventsdb.SaveSubscriberParams{
 		Name:          r.name,
 		Types:         r.types,
-		Patterns:      periods.Patterns(r.readTypes),
+		Patterns:      periods.Patterns(r.types),
 		Received:      received,
 		BeginBackfill: beginBackfill,
 	})
@@ -93,16 +91,12 @@ func (e Editor) saveTypes(ctx context.Context, r record, beginBackfill bool) err
 	})
 }
 
-// saveLineage writes the lineage of r, which is a record of s.
-func (e Editor) saveLineage(ctx context.Context, s state, r record) error {
+func (e Editor) saveLineage(ctx context.Context, r record) error {
 	links, _ := json.Marshal(append([]link{}, r.links...)) // Strings and booleans always marshal.
-	moved := s.movedTypesForSchema26(r)
 	return e.Queries.SaveLineage(ctx, eventsdb.SaveLineageParams{
 		Name:        r.name,
 		KnownTypes:  r.knownTypes,
 		FormerNames: r.formerNames,
 		Links:       links,
-		MovedTypes:  moved.Include,
-		MovedExcept: moved.Exclude,
 	})
 }

@@ -181,7 +181,7 @@ func (t *takeover) save(ctx context.Context, w work) error {
 		if err := t.saveChange(ctx, e, c); err != nil {
 			return err
 		}
-		return e.saveLineage(ctx, t.next, c.after)
+		return e.saveLineage(ctx, c.after)
 	})
 	if err != nil {
 		return err

@@ -57,29 +57,11 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 	if err != nil {
 		return err
 	}
-	return ifSchemaHasPeriods(ctx, q, func() error {
-		err := q.ForgetPeriodsOfGroup(ctx, g.Name)
-		if err != nil || g.Name != "" {
-			return err
-		}
-		return afterUnnamedForgotten(ctx, q, g.HasPoller)
-	})
-}
-
-// periodsVersion is the first schema version that records periods: time spans in which a standby
-// subscribes to types that the active workers skip. The same version began to record which
-// pre-existing dead letters each subscriber skipped when Outbox adopted a service's table.
-const periodsVersion = 20
-
-// ifSchemaHasPeriods runs change unless the schema is older than periodsVersion. Older schemas must
-// be supported because `outbox migrate down`, on the way to version 15, asks the operator to rename
-// or forget groups.
-func ifSchemaHasPeriods(ctx context.Context, q *eventsdb.Queries, change func() error) error {
-	version, err := q.SchemaVersion(ctx)
-	if err != nil || version < periodsVersion {
+	err = q.ForgetPeriodsOfGroup(ctx, g.Name)
+	if err != nil || g.Name != "" {
 		return err
 	}
-	return change()
+	return afterUnnamedForgotten(ctx, q, g.HasPoller)
 }
 
 // RenameGroup renames a group, and returns the new names of its subscribers. They keep their
@@ -143,10 +125,7 @@ func mergeGroup(ctx context.Context, q *eventsdb.Queries, all groupList, g *even
 			return nil, err
 		}
 	}
-	editor, err := newEditor(ctx, q)
-	if err != nil {
-		return nil, err
-	}
+	editor := registration.Editor{Queries: q, PageSize: batchSize}
 	for _, name := range g.Subscribers {
 		if err := editor.Merge(ctx, g.Name, name, newName, movedName(name, g.Name, newName)); err != nil {
 			return nil, err
@@ -159,7 +138,7 @@ func mergeGroup(ctx context.Context, q *eventsdb.Queries, all groupList, g *even
 // converts the stored progress, because only that group keeps its state in the columns of
 // events.outbox.
 func moveGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow, to string) error {
-	err := ifSchemaHasPeriods(ctx, q, func() error { return movePeriods(ctx, q, g.Name, to) })
+	err := movePeriods(ctx, q, g.Name, to)
 	if err != nil {
 		return err
 	}
@@ -179,19 +158,17 @@ func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, n
 	if err != nil {
 		return err
 	}
-	return ifSchemaHasPeriods(ctx, q, func() error {
-		for _, subscriber := range subscribers {
-			// Make the subscriber skip the dead letters that remain in events.outbox. The cutoff
-			// time (Before) can stay unset: now that there is no unnamed group, the query skips
-			// dead letters of any age.
-			all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
-			err := scans.Finish(ctx, q, batchSize, scans.PassDeadLetters(all))
-			if err != nil {
-				return err
-			}
+	for _, subscriber := range subscribers {
+		// Make the subscriber skip the dead letters that remain in events.outbox. The cutoff
+		// time (Before) can stay unset: now that there is no unnamed group, the query skips
+		// dead letters of any age.
+		all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
+		err := scans.Finish(ctx, q, batchSize, scans.PassDeadLetters(all))
+		if err != nil {
+			return err
 		}
-		return nil
-	})
+	}
+	return nil
 }
 
 // lockStoppedGroup keeps the workers of g from starting until the transaction ends. It returns

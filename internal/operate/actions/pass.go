@@ -10,7 +10,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
-	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // Pass turns retrying deliveries into dead letters, so that the later events of their aggregates
@@ -109,9 +108,6 @@ func passRetrying(ctx context.Context, q *eventsdb.Queries, p partBatch, passed 
 // lockToPass keeps workers from changing the events and owed rows of p.
 func lockToPass(ctx context.Context, q *eventsdb.Queries, p partBatch) error {
 	if err := q.TuneLookups(ctx); err != nil {
-		return err
-	}
-	if err := q.AwaitOldWorkers(ctx, pgnames.OwedLock); err != nil {
 		return err
 	}
 	if err := q.LockEventsToPass(ctx, p.Ids); err != nil {

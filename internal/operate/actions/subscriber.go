@@ -18,7 +18,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // Pause stops delivery to subscriber until [Resume] is called. Its events wait, running handlers
@@ -98,13 +97,11 @@ func Forget(ctx context.Context, db transaction.DB, subscriber string) (err erro
 		if err != nil {
 			return err
 		}
-		return ifSchemaHasPeriods(ctx, q, func() error {
-			err := q.ForgetPeriods(ctx, subscriber)
-			if err != nil || g.Name != "" {
-				return err
-			}
-			return afterUnnamedForgotten(ctx, q, g.HasPoller && subscriber == groups.OwnPoller)
-		})
+		err = q.ForgetPeriods(ctx, subscriber)
+		if err != nil || g.Name != "" {
+			return err
+		}
+		return afterUnnamedForgotten(ctx, q, g.HasPoller && subscriber == groups.OwnPoller)
 	})
 }
 
@@ -148,23 +145,9 @@ func Rename(ctx context.Context, db transaction.DB, subscriber, newName string) 
 			return nameTakenError(other, newName)
 		}
 
-		editor, err := newEditor(ctx, q)
-		if err != nil {
-			return err
-		}
+		editor := registration.Editor{Queries: q, PageSize: batchSize}
 		return editor.Rename(ctx, g.Name, subscriber, newName)
 	})
-}
-
-// newEditor returns an editor for the transaction of [changeRoster]. It needs the latest schema.
-func newEditor(ctx context.Context, q *eventsdb.Queries) (registration.Editor, error) {
-	editor := registration.Editor{Queries: q, PageSize: batchSize}
-	installed, err := schema.ReadInstalled(ctx, q)
-	if err == nil && installed.Version < schema.Latest {
-		err = fmt.Errorf("the schema has version %d, this build needs %d: %s",
-			installed.Version, schema.Latest, installed.UpgradeAdvice())
-	}
-	return editor, err
 }
 
 // checkExistsAndUnused returns an error if the subscriber is unknown, or a running worker serves

@@ -13,7 +13,6 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/typepattern"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
-	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // subscriptionHistory holds the past subscriptions and replays that affect one event. The database
@@ -38,21 +37,14 @@ type subscription struct {
 	onRead verdict
 }
 
-// readSubscriptionHistory loads the history for d. A missing table or privilege is not an error: it
-// is reported in the field unavailable.
+// readSubscriptionHistory loads the history for d. A missing privilege is not an error: it is
+// reported in the field unavailable.
 func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Event) (*subscriptionHistory, error) {
 	h := &subscriptionHistory{event: d}
 	access, err := q.SubscriptionsAccess(ctx)
 	switch {
 	case err != nil:
 		return nil, err
-	case !access.Present:
-		installed, err := schema.ReadInstalled(ctx, q)
-		if err != nil {
-			return nil, err
-		}
-		h.unavailable = "the schema is too old for the history of subscriptions: " + installed.UpgradeAdvice()
-		return h, nil
 	case !access.Readable:
 		h.unavailable = "this role may not read events.outbox_subscription"
 		return h, nil
@@ -169,10 +161,6 @@ func (h *subscriptionHistory) skipsNow(subscriber string) bool {
 // RecordReplayEnd records that a replay has queued all its events, so that they can later count as
 // delivered.
 func RecordReplayEnd(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, since time.Time) error {
-	access, err := q.SubscriptionsAccess(ctx)
-	if err != nil || !access.Present {
-		return err
-	}
 	return q.RecordReplayEnd(ctx, eventsdb.RecordReplayEndParams{
 		Action: action,
 		Since:  pgtype.Timestamptz{Time: since, Valid: true},

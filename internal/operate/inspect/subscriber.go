@@ -33,8 +33,7 @@ func (e *UnknownSubscriberError) Error() string {
 }
 
 // SubscribedTypes returns the event types and patterns that are registered for subscriber, such as
-// "OrderPaid" or "Invoice*". It returns none if the subscriber has run only in workers that were
-// built before schema version 16.
+// "OrderPaid" or "Invoice*". It returns none if no worker has recorded them.
 func SubscribedTypes(ctx context.Context, db transaction.DB, subscriber string) (types []string, err error) {
 	defer errtext.Wrap(&err, "read the subscribed types")
 	q := transaction.Queries(db)

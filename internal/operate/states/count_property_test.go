@@ -62,9 +62,6 @@ func randomOutbox(random *rand.Rand) outbox {
 		names = append(names, name)
 		entry := name + word("", "", "wants=Paid", "wants=Placed") + word("", "", "", "missing") +
 			word("", "", "", "since=-1h", "since=0s") + word("", "", "unread={[1020,)}", "unread={[0,1022],[1030,)}")
-		if name == "ads" {
-			entry += word("", "schema15")
-		}
 		entries = append(entries, entry)
 	}
 

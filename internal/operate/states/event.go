@@ -135,7 +135,7 @@ type stateInputs struct {
 	// marks is keyed by subscriber and block number.
 	marks map[bySubscriber[int64]]bitmap
 	// wanted has an entry for each subscriber and each event type that it subscribes to.
-	wanted map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow
+	wanted map[bySubscriber[string]]bool
 }
 
 func newStateInputs() *stateInputs {
@@ -144,7 +144,7 @@ func newStateInputs() *stateInputs {
 		firstOwed:    make(map[bySubscriber[aggregate.Ref]]eventsdb.FirstOwedInRow),
 		firstInRetry: make(map[aggregate.Ref]int64),
 		marks:        make(map[bySubscriber[int64]]bitmap),
-		wanted:       make(map[bySubscriber[string]]eventsdb.SubscribersOfTypesRow),
+		wanted:       make(map[bySubscriber[string]]bool),
 	}
 }
 
@@ -208,7 +208,7 @@ func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 		return nil, err
 	}
 	for _, w := range wanted {
-		inputs.wanted[bySubscriber[string]{w.Name, w.EventType}] = w
+		inputs.wanted[bySubscriber[string]{w.Name, w.EventType}] = true
 	}
 
 	marks, err := r.Queries.MarksInBlocks(ctx, slices.Sorted(maps.Keys(blocks)))
@@ -260,15 +260,6 @@ func (r *Roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 
 func (in *stateInputs) isMarked(m *Member, id int64) bool {
 	return in.marks[bySubscriber[int64]{m.Name, id >> idrange.BlockBits}].isSet(id)
-}
-
-// wants reports whether m subscribes to an event of the given type.
-func (in *stateInputs) wants(m *Member, eventType string, published bool) bool {
-	subscription, subscribed := in.wanted[bySubscriber[string]{m.Name, eventType}]
-	// Workers built for schema version 15 register no types, so their subscribers appear to want
-	// all of them. PassedOver means that such a worker delivered this type only to others.
-	wentToOthers := published && subscription.PassedOver
-	return subscribed && !wentToOthers
 }
 
 // deriveState computes the state of the event in row.
@@ -337,7 +328,7 @@ func (s *Derived) rowDelivery(nextRetryAt pgtype.Timestamptz, inputs *stateInput
 // [Derived.rowDelivery].
 func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromRow Delivery, inputs *stateInputs) {
 	published := publishedAt.Valid
-	wants := inputs.wants(m, s.EventType, published)
+	wants := inputs.wanted[bySubscriber[string]{m.Name, s.EventType}]
 	unmarked := m.needsMark(publishedAt) && !inputs.isMarked(m, s.ID)
 	if unmarked {
 		s.UnmarkedBy = append(s.UnmarkedBy, m.Name)

@@ -140,8 +140,6 @@ var stateExamples = []struct {
 		"nothing is kept that a former subscriber has handled or does not want",
 		"ads missing since=-1h wants=Paid; old missing since=-1h; 1 published old:marked", "published",
 	},
-	{"a worker of schema 15 has not handled a type that went only to others", "mail schema15; 1 published", "published"},
-	{"a worker of schema 15 may want any unpublished event", "mail schema15; 1", "pending for all: mail waiting"},
 }
 
 // describe returns the event's state, "by" its blocker, and "for all" if LackedBy is empty although

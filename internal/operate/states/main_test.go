@@ -29,14 +29,11 @@ func (o outbox) insert(t *testing.T, pool *pgxpool.Pool) pgx.Tx {
 	for _, s := range subscribers {
 		batch.Queue(`INSERT INTO events.outbox_subscriber
 				(name, group_name, patterns, since, missing_since, types, unread, anchor_id, anchor_at)
-			SELECT $1, $2, ARRAY[$3], $4, CASE WHEN $5 THEN now() END, CASE WHEN NOT $6 THEN ARRAY[replace($3, '%', '*')] END,
-				$7::text::int8multirange, max(id), max(occurred_at)
-			FROM events.outbox`, s.Name, s.GroupName, s.pattern, s.Since, s.Missing, s.schema15, s.unread)
+			SELECT $1, $2, ARRAY[$3], $4, CASE WHEN $5 THEN now() END, ARRAY[replace($3, '%', '*')],
+				$6::text::int8multirange, max(id), max(occurred_at)
+			FROM events.outbox`, s.Name, s.GroupName, s.pattern, s.Since, s.Missing, s.unread)
 		if s.Served {
 			batch.Queue("SELECT pg_advisory_xact_lock_shared($1, hashtext($2))", pgnames.SubscriberLock, s.Name)
-		}
-		if s.schema15 {
-			batch.Queue("INSERT INTO events.outbox_type VALUES ('Placed', '{}', '{}', '{}', '{other}')")
 		}
 	}
 	for _, e := range events {

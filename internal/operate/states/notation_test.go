@@ -28,7 +28,6 @@ import (
 //	missing          Its group has started without it.
 //	since=-1h        It asks for the events that were published since then.
 //	unread={[3,5]}   It has this checkpoint.
-//	schema15         Its worker registers no types, and has delivered Placed only to others.
 //
 // An event begins with its id, or with a range such as 1..5. These words can follow:
 //
@@ -62,7 +61,6 @@ var retryColumns = map[string]eventsdb.OwedOfRow{
 type exampleSubscriber struct {
 	Member
 	pattern, unread string
-	schema15        bool
 }
 
 // exampleEvents are equal events with the ids from ID to lastID.
@@ -105,8 +103,6 @@ func parseSubscriber(name string, words []string) exampleSubscriber {
 			s.Since = fromNow(value)
 		case "unread":
 			s.unread = value
-		case "schema15":
-			s.schema15 = true
 		default:
 			panic("unknown word for a subscriber: " + word)
 		}
@@ -191,7 +187,7 @@ func (o outbox) derive() (all []*Derived) {
 		e.prependTo(inputs)
 		for _, s := range subscribers {
 			if s.pattern == "%" || s.pattern == e.EventType {
-				inputs.wanted[bySubscriber[string]{s.Name, e.EventType}] = eventsdb.SubscribersOfTypesRow{PassedOver: s.schema15}
+				inputs.wanted[bySubscriber[string]{s.Name, e.EventType}] = true
 			}
 		}
 	}

@@ -69,8 +69,7 @@ func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
 		return nil, fmt.Errorf("read the subscribers: %w", err)
 	}
 
-	// Workers built for schema version 15 do not write missing_since. So a subscriber also counts
-	// as missing if no worker serves it while its group is running.
+	// A subscriber also counts as missing if no worker serves it while its group is running.
 	groupRunning := make(map[string]bool)
 	for _, row := range rows {
 		groupRunning[row.GroupName] = groupRunning[row.GroupName] || row.Served
@@ -78,13 +77,6 @@ func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
 
 	r := &Roster{Queries: q, Log: reasons.NewLog(q), hasRowInRetry: len(inRetry) > 0}
 	for _, row := range rows {
-		servedBySchema15 := row.Served && row.MissingSince.Valid && row.GroupName == ""
-		if servedBySchema15 {
-			// missing_since was not cleared, so the worker that now serves the subscriber is built
-			// for schema version 15. Such a worker does not record progress in events.outbox_mark,
-			// so only unpublished events count as outstanding.
-			row.Since.InfinityModifier = pgtype.Infinity
-		}
 		groupHasStartedWithout := !row.Served && (row.MissingSince.Valid || groupRunning[row.GroupName])
 		r.Members = append(r.Members, &Member{
 			KnownSubscribersRow: row,

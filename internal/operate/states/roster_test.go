@@ -47,8 +47,7 @@ func TestReadRoster(t *testing.T) {
 		{"a running group misses those that it does not serve", "ads; crm served; mail", "ads mail", ""},
 		{"an unregistered name is not missing", "mail served; 1 old:dead", "", ""},
 		{"a served subscriber keeps its backfill", "mail served since=-1h", "", "mail"},
-		{"a worker of schema 15 leaves missing_since set, and marks nothing", "mail served missing since=-1h", "", ""},
-		{"a named group has no worker of schema 15", "shop/mail served missing", "", "shop/mail"},
+		{"a served subscriber is not missing", "shop/mail served missing", "", "shop/mail"},
 	} {
 		t.Run(tc.rule, func(t *testing.T) {
 			r := (tc.given + "; 2 published").load(t, db.Pool)

@@ -341,19 +341,12 @@ func (s Span) unmarked(blocks map[int64]bitmap) (parts []Span) {
 // SortedUnique returns a sorted copy of ids without duplicates.
 func SortedUnique(ids []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(ids))) }
 
-// checkpointsVersion is the first schema version that has checkpoints.
-const checkpointsVersion = 21
-
 // readCheckpoints loads the checkpoint of each subscriber. A checkpoint lists the id ranges that
 // can still contain events which the subscriber has not processed.
 //
 // Scans for such events skip all other ids. Without checkpoints they would cover the whole history,
 // and each id of a rolled-back transaction would cost an index lookup.
 func (r *Roster) readCheckpoints(ctx context.Context) error {
-	version, err := r.Queries.SchemaVersion(ctx)
-	if err != nil || version < checkpointsVersion {
-		return err
-	}
 	rows, err := r.Queries.CheckpointRanges(ctx)
 	if err != nil {
 		return fmt.Errorf("read the checkpoints: %w", err)

@@ -146,14 +146,6 @@ func TestSources(t *testing.T) {
 		t.Run(tc.rule, func(t *testing.T) { checkCandidates(t, tc.given.load(t, db.Pool), tc.filter, tc.want) })
 	}
 
-	for version, want := range map[string][]int64{"20": {1, 2}, "21": {2}} {
-		t.Run("checkpoints are read from schema 21 on/schema "+version, func(t *testing.T) {
-			tx := outbox("shop/mail unread={[2,)}; 1..2 published").insert(t, db.Pool)
-			_, err := tx.Exec(t.Context(), "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS int RETURN "+version)
-			noError(t, "set the version", err)
-			checkCandidates(t, readRoster(t, tx), undelivered, want)
-		})
-	}
 }
 
 // Sources list the ids of at most Limit retries or replayed events. The others must still be found.

@@ -21,7 +21,6 @@ func TestStatusKnowsWhetherTheLatestAttemptCounted(t *testing.T) {
 		retryCount int
 		lastError  string
 		history    []attempt
-		oldSchema  bool
 		uncounted  bool
 	}{
 		"a plain error that quotes a 429": {retryCount: 2, lastError: tooMany, history: []attempt{{tooMany, false}, {tooMany, false}}},
@@ -37,9 +36,6 @@ func TestStatusKnowsWhetherTheLatestAttemptCounted(t *testing.T) {
 			retryCount: 1, lastError: "oops", history: []attempt{{"oops", false}, {"oops", true}}, uncounted: true,
 		},
 		"a retried dead letter is throttled": {retryCount: 10, lastError: "slow down", history: []attempt{{"oops", false}}, uncounted: true},
-		"throttled, without the column free": {
-			retryCount: 1, lastError: "slow down", history: []attempt{{"oops", false}}, oldSchema: true, uncounted: true,
-		},
 	} {
 		for _, subscriber := range []string{"mail", "bill/mail"} {
 			t.Run(name+", "+subscriber, func(t *testing.T) {
@@ -60,9 +56,6 @@ func TestStatusKnowsWhetherTheLatestAttemptCounted(t *testing.T) {
 					fixture.Exec(t, db, record, id, subscriber, a.error, a.free)
 				}
 				fixture.Exec(t, db, record, id, "other/subscriber", "its own error", false)
-				if tt.oldSchema {
-					fixture.Exec(t, db, "ALTER TABLE events.outbox_attempt DROP free")
-				}
 
 				problems := fixture.ReadOverview(t, db).Problems
 				for _, p := range problems {

@@ -26,8 +26,6 @@ type Overview struct {
 	// SchemaVersion is the database's schema version, and SchemaNeeded is the version that this
 	// build expects.
 	SchemaVersion, SchemaNeeded int
-	// ForeignTool is true if another migration tool owns the schema, and has to upgrade it.
-	ForeignTool bool
 	// Notify is the mode set by `outbox migrate notify`, or "missing" if the notification trigger
 	// does not exist.
 	Notify string
@@ -145,14 +143,13 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *facts) error {
 	if err != nil {
 		return err
 	}
-	installed, err := schema.ReadInstalled(ctx, q)
+	version, err := q.SchemaVersion(ctx)
 	if err != nil {
 		return err
 	}
 	o.Database = database.Database
 	o.Standby = database.InRecovery
-	o.SchemaVersion = int(installed.Version)
-	o.ForeignTool = installed.ForeignTool
+	o.SchemaVersion = int(version)
 	f.Protection, err = o.readProtection(ctx, q)
 	if err != nil {
 		return err

@@ -59,7 +59,7 @@ func (f *facts) unavailableProblems() (problems []Problem) {
 		}
 		postponed, remedies := f.postponement(&s)
 		if httpStatus.FindString(s.Reason) == "429" {
-			remedies = nil // An older worker does not report its pause, and a retry would wait for it.
+			remedies = nil // Without the worker's report its pause is unknown, and a retry would wait for it.
 		}
 		text := "Its circuit breaker has been open since " + words.Clock(*s.AwaySince, f.At) + ". "
 		if postponed == "" {
@@ -344,8 +344,7 @@ func (f *facts) overdueProblems() []Problem {
 	case len(f.Workers.Owners) == 0:
 		p.Text += "The next worker that runs enqueues them."
 	default:
-		p.Text += "Workers from before schema 17 enqueue none. " +
-			"Newer ones log scheduled_stalled if they cannot, and skip events that an open transaction has cancelled."
+		p.Text += "Workers log scheduled_stalled if they cannot enqueue them, and skip events that an open transaction has cancelled."
 	}
 	return []Problem{p}
 }

@@ -60,7 +60,7 @@ func TestEventsThatAReceiverPostpones(t *testing.T) {
 			"away",
 			says{"not tried before 13:00:00 UTC", "!as soon as", "2. …`outbox events retry --state retrying --subscriber shop/mail`"},
 		},
-		"no retry is advised for a 429, whose pause an older worker does not report": {
+		"no retry is advised for a 429, whose pause is not reported": {
 			given{breakerOpen, postponed, func(o *outbox) { o.mail().Reason = "429 no quota" }},
 			"away",
 			says{"not tried before 13:00:00 UTC", "!1. "},

@@ -59,7 +59,7 @@ func (p ReceiverPause) Remedy() Remedy {
 
 // FindReceiverPauses returns the pauses that would delay the deliveries in parts, sorted by
 // subscriber. Only the Subscriber of each part matters, and an empty one stands for the unnamed
-// group. A worker reports a pause within about a second. Older releases report none.
+// group. A worker reports a pause within about a second.
 func FindReceiverPauses(ctx context.Context, db transaction.DB, parts ...states.Part) (pauses []ReceiverPause, err error) {
 	defer errtext.Wrap(&err, "look for pauses that receivers have requested")
 	pauses, err = readReceiverPauses(ctx, transaction.Queries(db))

@@ -31,8 +31,7 @@ type Session struct {
 	// Client is the client's network address. It is empty for a Unix socket.
 	Client string `json:"client"`
 
-	// The worker reports the remaining fields itself. They are empty for a worker that was built
-	// before schema version 24.
+	// The worker reports the remaining fields itself. They are empty without its report.
 
 	Host      string `json:"host"`       // the host name, or the pod on Kubernetes
 	ProcessID int    `json:"process_id"` // the worker's process id on Host
@@ -171,7 +170,7 @@ func (g *Group) addSessions(
 	var owners, standbys []lockHolder
 	for _, row := range rows {
 		h := newLockHolder(row, keys)
-		// A worker of an early release keeps the prefix that a session proxy gives its name.
+		// A session proxy can put a prefix before the name.
 		isWorker := strings.Contains(row.Application, pgnames.OwnerApplication)
 		if isWorker {
 			h.applyReport(reportOf(row.Pid, reports))
@@ -191,7 +190,7 @@ func (g *Group) addSessions(
 			if !isWorker { // It may hold the locks of other groups too.
 				others = append(others, row)
 			}
-		case isWorker && (h.program != nil || g.Name == ""):
+		case isWorker && h.program != 0:
 			standbys = append(standbys, h)
 		default:
 			others = append(others, row)
@@ -213,9 +212,9 @@ type lockHolder struct {
 	Owner
 	isOwner  bool
 	isMember bool // the replicas leave it a share of the partitions
-	// program is a checksum of the worker's configuration. It is nil for a worker built for schema
-	// version 15.
-	program *int32
+	// program is a checksum of the worker's configuration, which is positive. It is 0 for a session
+	// that is not a worker of the group.
+	program int32
 }
 
 // newLockHolder decodes the advisory locks in row that have the given keys.
@@ -248,7 +247,7 @@ func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder
 		case key == keys.Leader:
 			h.Keeper = true
 		case key == keys.Program:
-			h.program = &second
+			h.program = second
 		case key == keys.Partition && exclusive && second == pgnames.Partitions:
 			// A worker that is currently alone takes one lock for all partitions.
 			h.partitionMask = math.MaxUint64
@@ -260,14 +259,8 @@ func newLockHolder(row eventsdb.WorkerSessionsRow, keys pgnames.Keys) lockHolder
 	return h
 }
 
-// sameProgram reports whether two workers have the same configuration. Without checksums, it
-// compares their destinations.
-func (h lockHolder) sameProgram(other lockHolder) bool {
-	if h.program != nil && other.program != nil {
-		return *h.program == *other.program
-	}
-	return h.Destination == other.Destination
-}
+// sameProgram reports whether two workers have the same configuration.
+func (h lockHolder) sameProgram(other lockHolder) bool { return h.program == other.program }
 
 // isFrozen reports whether the worker has been silent for longer than a healthy one is.
 func (o Owner) isFrozen() bool { return o.Silent > SilentAfter }
@@ -388,9 +381,9 @@ func (g *Group) replica(s Session, state string) Replica {
 	return r
 }
 
-// subscribersOf returns the names of a worker's subscribers. Workers of older releases do not
-// report them, so the group's subscribers are used instead. If such a worker is configured
-// differently from its group, only the addresses of its sinks are known.
+// subscribersOf returns the names of a worker's subscribers. Without the worker's report, the
+// group's subscribers are used instead. If such a worker is configured differently from its group,
+// only the addresses of its sinks are known.
 func (g *Group) subscribersOf(worker Session) (names []string) {
 	if worker.report.Subscribers != "" {
 		return strings.Split(worker.report.Subscribers, "\n")
@@ -408,7 +401,7 @@ func (g *Group) subscribersOf(worker Session) (names []string) {
 	return names
 }
 
-// hasReport reports whether the worker writes reports. Older releases do not.
+// hasReport reports whether the worker's report is known. Writing or reading it can fail.
 func (s Session) hasReport() bool { return s.report.ID != 0 }
 
 // location tells an operator where to find the worker, such as "on billing-7d4 (process 1, session

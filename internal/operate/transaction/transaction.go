@@ -71,8 +71,7 @@ func WithLockTimeout(ctx context.Context, db DB, fn func(tx pgx.Tx, q *eventsdb.
 	})
 }
 
-// maxDeadlockAttempts is how many times a change is tried if it deadlocks. Deadlocks can happen
-// because old workers, built for schema version 15, lock rows in no fixed order.
+// maxDeadlockAttempts is how many times a change is tried if it deadlocks.
 const maxDeadlockAttempts = 3
 
 // ChangeDeliveries runs change in a transaction, and notifies the workers so that they pick up the

@@ -196,18 +196,6 @@ func (q *Queries) ActionProgress(ctx context.Context, arg ActionProgressParams) 
 	return i, err
 }
 
-const AwaitOldWorkers = `-- name: AwaitOldWorkers :exec
-SELECT pg_advisory_xact_lock($1::int, 0)
-`
-
-// Takes the lock under which workers of schema version 15 write owed rows. Run it before removing
-// an onward row, because those workers rely on that row to cover later events. Newer workers never
-// wait for this lock.
-func (q *Queries) AwaitOldWorkers(ctx context.Context, lockKey int32) error {
-	_, err := q.db.Exec(ctx, AwaitOldWorkers, lockKey)
-	return err
-}
-
 const BatchesOfAction = `-- name: BatchesOfAction :many
 SELECT a.done_at, a.outbox_ids, a.subscribers
 FROM events.outbox_action a
@@ -817,15 +805,7 @@ WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
     AND (o.published_at < s.since OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
     AND CASE
         WHEN $2::text <> '' THEN s.name = $2::text
-        WHEN s.missing_since IS NOT NULL THEN false
-        WHEN s.types IS NOT NULL THEN true
-        -- Workers of schema version 15 record their types only in events.outbox_type.
-        ELSE s.name = ANY (
-            COALESCE(
-                (SELECT t.subscribers FROM events.outbox_type t WHERE t.event_type = o.event_type),
-                ARRAY[s.name]
-            )
-        )
+        ELSE s.missing_since IS NULL AND s.types IS NOT NULL
     END
     AND NOT EXISTS (
         SELECT FROM events.outbox_owed w
@@ -846,7 +826,8 @@ type ReceiversOfRow struct {
 }
 
 // Returns the subscribers to which each given event can be resent: those that want its type and are
-// done with it. It considers the given subscriber or, if that is empty, all that are not missing.
+// done with it. It considers the given subscriber or, if that is empty, all that are not missing,
+// and whose types are known.
 // rule:pending
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 func (q *Queries) ReceiversOf(ctx context.Context, arg ReceiversOfParams) ([]ReceiversOfRow, error) {

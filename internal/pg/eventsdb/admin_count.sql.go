@@ -150,24 +150,19 @@ kinds AS MATERIALIZED (
 ),
 wanted AS MATERIALIZED (
     SELECT
-        t.event_type, t.published,
+        t.event_type,
         ARRAY(
             SELECT array_position($2::text[], s.name)
             FROM events.outbox_subscriber s
             WHERE t.event_type LIKE ANY (s.patterns)
                 AND s.name = ANY ($2::text[])
-                AND NOT (t.published AND s.types IS NULL AND COALESCE((
-                    SELECT s.name <> ALL (y.subscribers)
-                    FROM events.outbox_type y
-                    WHERE y.event_type = t.event_type
-                ), false))
         ) AS members
-    FROM (SELECT DISTINCT k.event_type, k.published_at IS NOT NULL AS published FROM kinds k) t
+    FROM (SELECT DISTINCT k.event_type FROM kinds k) t
 ),
 unprocessed AS (
     SELECT u.id, bit_or(u.mask) AS mask
     FROM kinds k
-    FULL JOIN wanted t ON t.event_type = k.event_type AND t.published = (k.published_at IS NOT NULL)
+    FULL JOIN wanted t ON t.event_type = k.event_type
     CROSS JOIN LATERAL (
         SELECT unnest(k.ids) AS id, bit_or(f.bits) AS bits, bit_or(f.mask) AS mask
         FROM (
@@ -376,7 +371,6 @@ derived AS MATERIALIZED (
                 FROM wanted t, members m
                 WHERE c.replayed_type IS NOT NULL
                     AND t.event_type = c.replayed_type
-                    AND t.published = c.published
                     AND (m.member = ANY (t.members) OR m.since IS NULL AND c.published)
             ), $16::text::varbit) AS replayed,
             c.unprocessed & ~c.owed & $18::text::varbit

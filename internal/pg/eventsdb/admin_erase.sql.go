@@ -150,9 +150,8 @@ WHERE EXISTS (
 `
 
 // Counts the rows of per-minute statistics that may quote the given aggregates. `counts -> 'away'`
-// holds the error of each unavailable receiver. Earlier releases of Outbox did not record which
-// aggregate caused an error, so such errors count too. The query scans the whole table, which holds
-// one day.
+// holds the error of each unavailable receiver. An error that names no aggregate counts too. The
+// query scans the whole table, which holds one day.
 func (q *Queries) CountMinutesQuoting(ctx context.Context, aggregateIds []string) (int64, error) {
 	row := q.db.QueryRow(ctx, CountMinutesQuoting, aggregateIds)
 	var count int64

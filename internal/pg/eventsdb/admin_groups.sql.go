@@ -268,8 +268,8 @@ WHERE u.group_name = $1::text
 // Turns a named group into the unnamed one.
 // rule:pending
 // Index: outbox_pkey.
-// owed: adds owed rows for the published events that the group has not received. The archive and
-// workers of schema version 15 would otherwise treat those events as done.
+// owed: adds owed rows for the published events that the group has not received. The archive
+// would otherwise treat those events as done.
 // unnamed: deletes the group's row, because the unnamed group has none.
 func (q *Queries) UnnameGroup(ctx context.Context, name string) error {
 	_, err := q.db.Exec(ctx, UnnameGroup, name)

@@ -70,8 +70,8 @@ func (q *Queries) ActionsOn(ctx context.Context, id int64) ([]ActionsOnRow, erro
 const AttemptsOf = `-- name: AttemptsOf :many
 SELECT
     a.subscriber, a.ended_at, a.took_us, a.error,
-    COALESCE(to_jsonb(a) ->> 'stack', '')::text AS stack,
-    (to_jsonb(a) @> '{"free": true}')::boolean AS free
+    COALESCE(a.stack, '')::text AS stack,
+    (a.free IS TRUE)::boolean AS free
 FROM events.outbox_attempt a
 WHERE a.outbox_id = $1::bigint
 ORDER BY a.ended_at
@@ -88,8 +88,7 @@ type AttemptsOfRow struct {
 }
 
 // Returns the failed attempts of an event, oldest first. `free` is true for an attempt that did not
-// count towards the retry limit, because the receiving system was at fault. `stack` and `free` are
-// read through to_jsonb, because those columns do not exist before schema version 25.
+// count towards the retry limit, because the receiving system was at fault.
 // Index: outbox_attempt_pkey.
 func (q *Queries) AttemptsOf(ctx context.Context, id int64) ([]AttemptsOfRow, error) {
 	rows, err := q.db.Query(ctx, AttemptsOf, id)
@@ -127,10 +126,8 @@ SELECT
             SELECT s.name
             FROM events.outbox_subscriber s
             WHERE (s.group_name <> '' OR s.missing_since IS NULL)
-                AND CASE
-                    WHEN s.types IS NULL THEN s.name = ANY (t.subscribers)
-                    ELSE t.event_type LIKE ANY (s.patterns)
-                END
+                AND s.types IS NOT NULL
+                AND t.event_type LIKE ANY (s.patterns)
             ORDER BY s.name COLLATE "C"
         )
     END)::text[] AS subscribers
@@ -150,8 +147,7 @@ type CatalogueTypesRow struct {
 
 // Like EventTypes, but lists the subscribers that want each type now, even if their workers are
 // down. It omits subscribers that the unnamed group (the worker program without a group name) no
-// longer runs. Workers of schema version 15 register no types, so for their subscribers the query
-// uses the names in events.outbox_type.
+// longer runs.
 func (q *Queries) CatalogueTypes(ctx context.Context) ([]CatalogueTypesRow, error) {
 	rows, err := q.db.Query(ctx, CatalogueTypes)
 	if err != nil {
@@ -183,7 +179,7 @@ const CountAttempts = `-- name: CountAttempts :many
 SELECT a.outbox_id, a.subscriber, count(*) AS failed
 FROM events.outbox_attempt a
 WHERE a.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
-    AND NOT to_jsonb(a) @> '{"free": true}'
+    AND a.free IS NOT TRUE
 GROUP BY a.outbox_id, a.subscriber
 `
 
@@ -258,7 +254,7 @@ FROM (
     FROM unnest((SELECT $2::bigint[])) WITH ORDINALITY AS u (id, position)
 ) d
 CROSS JOIN LATERAL (
-    SELECT a.error, to_jsonb(a) @> '{"free": true}' AS free
+    SELECT a.error, a.free IS TRUE AS free
     FROM events.outbox_attempt a
     WHERE a.outbox_id = d.id AND a.subscriber = d.subscriber
     ORDER BY a.ended_at DESC
@@ -280,7 +276,7 @@ WHERE CASE
     ELSE failure.retry_count <= (
         SELECT count(*)
         FROM (
-            SELECT to_jsonb(a) @> '{"free": true}' AS free
+            SELECT a.free IS TRUE AS free
             FROM events.outbox_attempt a
             WHERE a.outbox_id = d.id AND a.subscriber = d.subscriber
             ORDER BY a.ended_at
@@ -403,7 +399,7 @@ SELECT
     a.verb, a.operator,
     min(a.done_at)::timestamptz AS began_at,
     sum(cardinality(a.outbox_ids))::bigint AS deliveries,
-    bool_or(a.verb = 'replay' AND to_jsonb(a) ->> 'replayed_since' IS NOT NULL) AS replay_ended
+    bool_or(a.verb = 'replay' AND a.replayed_since IS NOT NULL) AS replay_ended
 FROM events.outbox_action a
 WHERE a.id = $1::uuid
 GROUP BY a.verb, a.operator
@@ -417,8 +413,7 @@ type RecordedActionRow struct {
 	ReplayEnded bool
 }
 
-// Sums up the logged batches of an action. It reads replayed_since through to_jsonb, because older
-// schemas do not have that column.
+// Sums up the logged batches of an action.
 // Index: outbox_action_pkey.
 func (q *Queries) RecordedAction(ctx context.Context, id uuid.UUID) (RecordedActionRow, error) {
 	row := q.db.QueryRow(ctx, RecordedAction, id)
@@ -434,14 +429,12 @@ func (q *Queries) RecordedAction(ctx context.Context, id uuid.UUID) (RecordedAct
 }
 
 const RetrySchedules = `-- name: RetrySchedules :many
-SELECT r.schedule::jsonb AS schedule, array_agg(DISTINCT n.name)::text[] AS subscribers
-FROM events.outbox_subscriber s,
-    LATERAL (SELECT to_jsonb(s) -> 'retry_schedule' AS schedule) r,
-    unnest(ARRAY[s.name, '']) AS n (name)
-WHERE r.schedule <> 'null'
+SELECT s.retry_schedule::jsonb AS schedule, array_agg(DISTINCT n.name)::text[] AS subscribers
+FROM events.outbox_subscriber s, unnest(ARRAY[s.name, '']) AS n (name)
+WHERE s.retry_schedule <> 'null'
     AND (n.name <> '' OR s.group_name = '' AND s.missing_since IS NULL)
-GROUP BY r.schedule
-ORDER BY r.schedule -> 'attempts'
+GROUP BY s.retry_schedule
+ORDER BY s.retry_schedule -> 'attempts'
 `
 
 type RetrySchedulesRow struct {
@@ -449,8 +442,7 @@ type RetrySchedulesRow struct {
 	Subscribers []string
 }
 
-// Returns each recorded retry schedule once, with its subscribers. The column is read through
-// to_jsonb, because it does not exist before schema version 26.
+// Returns each recorded retry schedule once, with its subscribers.
 //
 // The name ” is for failures in the event's own row. They belong to the unnamed group, and last
 // longest for its subscriber with the most attempts, whose schedule comes last.

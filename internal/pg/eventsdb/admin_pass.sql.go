@@ -216,7 +216,7 @@ passed AS (
 continued AS MATERIALIZED (
     SELECT
         c.outbox_id, c.subscriber, c.aggregate_type, c.aggregate_id,
-        s.group_name, s.types, s.patterns, s.since, s.withheld,
+        s.group_name, s.patterns, s.since, s.withheld,
         (
             SELECT e.id
             FROM events.outbox e
@@ -266,8 +266,7 @@ next AS (
         (
             SELECT e.id, false
             FROM events.outbox e
-            WHERE c.types IS NOT NULL
-                AND e.aggregate_type = ANY (ARRAY[c.aggregate_type])
+            WHERE e.aggregate_type = ANY (ARRAY[c.aggregate_type])
                 AND e.aggregate_id = c.aggregate_id
                 AND e.id > c.outbox_id
                 AND e.id <= LEAST(c.onward_id - 1, c.next_owed_id - 1, 9223372036854775807)
@@ -304,7 +303,7 @@ type PassOwedRow struct {
 	Subscriber string
 }
 
-// Like PassEvents, for owed rows. Run TuneLookups, AwaitOldWorkers and LockParts first.
+// Like PassEvents, for owed rows. Run TuneLookups and LockParts first.
 // IS TRUE makes an IN a hash lookup. As a join, it could compare all pairs of a batch.
 // rule:pending
 // Indexes: outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_aggregate_idx, outbox_mark_pkey.
@@ -316,8 +315,7 @@ type PassOwedRow struct {
 //   - The event onward_id gets an onward row.
 //   - The next pending event gets a row that is due now, so that the worker resumes at once. The
 //     search ends at the next owed row, which resumes the events after it. So no event is examined
-//     twice, however many rows of one aggregate are chosen. This row is omitted for a worker of
-//     schema version 15 (types IS NULL), which would deliver the event twice.
+//     twice, however many rows of one aggregate are chosen.
 func (q *Queries) PassOwed(ctx context.Context, arg PassOwedParams) ([]PassOwedRow, error) {
 	rows, err := q.db.Query(ctx, PassOwed, arg.Ids, arg.Subscribers)
 	if err != nil {

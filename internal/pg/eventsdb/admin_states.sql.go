@@ -358,30 +358,17 @@ func (q *Queries) MarksInBlocks(ctx context.Context, blocks []int64) ([]MarksInB
 }
 
 const SubscribersOfTypes = `-- name: SubscribersOfTypes :many
-SELECT
-    t.event_type::text AS event_type,
-    s.name,
-    (
-        s.types IS NULL
-        AND EXISTS (
-            SELECT FROM events.outbox_type k
-            WHERE k.event_type = t.event_type
-                AND s.name <> ALL (k.subscribers)
-        )
-    )::boolean AS passed_over
+SELECT t.event_type::text AS event_type, s.name
 FROM (SELECT unnest($1::text[]) AS event_type) t
 JOIN events.outbox_subscriber s ON t.event_type LIKE ANY (s.patterns)
 `
 
 type SubscribersOfTypesRow struct {
-	EventType  string
-	Name       string
-	PassedOver bool
+	EventType string
+	Name      string
 }
 
-// Returns the subscribers that want each given event type. Workers of schema version 15 register no
-// types, so their subscribers appear to want every type. For such a subscriber, passed_over is true
-// if events.outbox_type shows that the type was delivered only to other subscribers.
+// Returns the subscribers that want each given event type.
 func (q *Queries) SubscribersOfTypes(ctx context.Context, eventTypes []string) ([]SubscribersOfTypesRow, error) {
 	rows, err := q.db.Query(ctx, SubscribersOfTypes, eventTypes)
 	if err != nil {
@@ -391,7 +378,7 @@ func (q *Queries) SubscribersOfTypes(ctx context.Context, eventTypes []string) (
 	items := []SubscribersOfTypesRow{}
 	for rows.Next() {
 		var i SubscribersOfTypesRow
-		if err := rows.Scan(&i.EventType, &i.Name, &i.PassedOver); err != nil {
+		if err := rows.Scan(&i.EventType, &i.Name); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

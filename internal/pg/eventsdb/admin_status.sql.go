@@ -186,9 +186,9 @@ type DeadEventsRow struct {
 // Counts the newest dead letters by subscriber and error, the largest count first. The subscriber
 // is empty for row failures, and for events that no subscriber wanted. The latter are `unclaimed`.
 //
-// Workers of schema 10 stored an unclaimed event as a row failure, which only its error tells apart
-// from a handler's failure. So the start of that error is a stored format, and only this query
-// reads it. TestStatusRecognisesUnclaimedEvents runs its writers.
+// An unclaimed event can also be stored as a row failure, which only its error tells apart from a
+// handler's failure. So the start of that error is a stored format, and only this query reads it.
+// TestStatusRecognisesUnclaimedEvents runs its writers.
 // Indexes: outbox_dead_idx, outbox_owed_due_idx.
 // names: the distinct subscribers with owed rows, found with one index lookup each.
 // dead: up to `bound` dead letters from the events' rows, and as many for each subscriber.

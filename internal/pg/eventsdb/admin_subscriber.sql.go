@@ -138,18 +138,6 @@ func (q *Queries) LossOf(ctx context.Context, arg LossOfParams) (LossOfRow, erro
 	return i, err
 }
 
-const MayRenameAttempts = `-- name: MayRenameAttempts :one
-SELECT has_column_privilege('events.outbox_attempt', 'subscriber', 'UPDATE')::boolean
-`
-
-// Reports whether the role may run RenameAttempts.
-func (q *Queries) MayRenameAttempts(ctx context.Context) (bool, error) {
-	row := q.db.QueryRow(ctx, MayRenameAttempts)
-	var column_1 bool
-	err := row.Scan(&column_1)
-	return column_1, err
-}
-
 const PauseSubscriber = `-- name: PauseSubscriber :one
 UPDATE events.outbox_subscriber s
 SET paused_at = CASE
@@ -230,8 +218,7 @@ FROM events.outbox_subscriber s
 WHERE s.name = $1::text
 `
 
-// Returns a subscriber's event types. The result is NULL if only workers before schema version 16
-// have run it, because they register no types.
+// Returns a subscriber's event types. The result is NULL if no worker has recorded them.
 // Index: outbox_subscriber_pkey.
 func (q *Queries) SubscribedTypes(ctx context.Context, name string) ([]string, error) {
 	row := q.db.QueryRow(ctx, SubscribedTypes, name)

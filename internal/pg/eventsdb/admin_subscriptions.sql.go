@@ -189,20 +189,11 @@ func (q *Queries) SubscribersOfEvent(ctx context.Context, id int64) ([]Subscribe
 const SubscriptionsAccess = `-- name: SubscriptionsAccess :one
 
 SELECT
-    EXISTS (
-        SELECT FROM pg_catalog.pg_attribute a
-        WHERE a.attrelid = to_regclass('events.outbox_subscription') AND a.attname = 'ceded'
-    )::boolean AS present,
-    COALESCE(
-        has_table_privilege(to_regclass('events.outbox_subscription'), 'SELECT'), false
-    )::boolean AS readable,
-    COALESCE(
-        has_table_privilege(to_regclass('events.outbox_subscription'), 'DELETE'), false
-    )::boolean AS prunable
+    has_table_privilege('events.outbox_subscription', 'SELECT') AS readable,
+    has_table_privilege('events.outbox_subscription', 'DELETE') AS prunable
 `
 
 type SubscriptionsAccessRow struct {
-	Present  bool
 	Readable bool
 	Prunable bool
 }
@@ -213,12 +204,11 @@ type SubscriptionsAccessRow struct {
 // So a trigger adds a row to events.outbox_subscription whenever a subscriber starts, returns, or
 // changes its types or name. That history shows which types the subscriber wanted when it read the
 // event. db/schema/14_subscription_history.sql defines the table.
-// Reports whether the history table exists in its present form, and whether the role may read and
-// prune it.
+// Reports whether the role may read and prune the history.
 func (q *Queries) SubscriptionsAccess(ctx context.Context) (SubscriptionsAccessRow, error) {
 	row := q.db.QueryRow(ctx, SubscriptionsAccess)
 	var i SubscriptionsAccessRow
-	err := row.Scan(&i.Present, &i.Readable, &i.Prunable)
+	err := row.Scan(&i.Readable, &i.Prunable)
 	return i, err
 }
 

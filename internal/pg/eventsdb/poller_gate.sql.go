@@ -13,36 +13,22 @@ const CloseGate = `-- name: CloseGate :one
 
 WITH wait AS MATERIALIZED (
     SELECT EXISTS (
-        SELECT FROM generate_series(1, $3::int)
+        SELECT FROM generate_series(1, $2::int)
         WHERE events.outbox_close_gate()
     ) AS closed, 'events.outbox'::regclass::oid::int AS table_key
 )
 SELECT
     w.closed::boolean AS closed,
     CASE
-    WHEN w.closed
+        WHEN w.closed
         THEN pg_advisory_lock($1::int, w.table_key) IS NULL -- always false
-    WHEN NOT pg_try_advisory_xact_lock_shared($1::int, w.table_key) THEN true
-    ELSE EXISTS (
-        SELECT FROM pg_catalog.pg_locks l
-        WHERE l.locktype = 'advisory'
-            AND l.granted
-            AND l.objsubid = 2
-            AND l.mode = 'ExclusiveLock'
-            AND l.database = (
-                SELECT d.oid
-                FROM pg_catalog.pg_database d
-                WHERE d.datname = current_database()
-            )
-            AND l.classid::bigint = $2::bigint
-            AND l.objid = 'events.outbox'::regclass::oid
-    ) END::boolean AS held_by_other
+        ELSE NOT pg_try_advisory_xact_lock_shared($1::int, w.table_key)
+    END::boolean AS held_by_other
 FROM wait w
 `
 
 type CloseGateParams struct {
 	ClosedKey int32
-	LockKey   int64
 	Attempts  int32
 }
 
@@ -60,15 +46,13 @@ type CloseGateRow struct {
 // All groups (worker programs) use the same gate. db/schema/05_notifications.sql has the
 // publishers' side.
 // Takes the gate's lock. Each attempt waits up to 200 ms for the sessions that hold the lock. If
-// all attempts time out, held_by_other reports whether another worker has closed the gate. pg_locks
-// shows the lock's two keys as classid and objid. The query must read no table, because it would
-// hold the table's lock while it waits.
+// all attempts time out, held_by_other reports whether another worker has closed the gate. The
+// query must read no table, because it would hold the table's lock while it waits.
 //
-// Reading pg_locks costs as much as all the rest. So the gate's holder also takes the lock
-// closed_key, for which nobody queues, and which others can therefore test directly. Workers of
-// schema 26 and earlier do not take it.
+// Reading pg_locks would cost as much as all the rest. So the gate's holder also takes the lock
+// closed_key, for which nobody queues, and which others can therefore test directly.
 func (q *Queries) CloseGate(ctx context.Context, arg CloseGateParams) (CloseGateRow, error) {
-	row := q.db.QueryRow(ctx, CloseGate, arg.ClosedKey, arg.LockKey, arg.Attempts)
+	row := q.db.QueryRow(ctx, CloseGate, arg.ClosedKey, arg.Attempts)
 	var i CloseGateRow
 	err := row.Scan(&i.Closed, &i.HeldByOther)
 	return i, err

@@ -64,7 +64,6 @@ const DescribeHold = `-- name: DescribeHold :one
 SELECT
     pg_backend_pid() AS pid,
     pg_postmaster_start_time()::timestamptz AS server_started,
-    COALESCE(to_regclass('events.outbox')::oid::int, 0)::int AS table_key,
     ARRAY(
         SELECT hashtext(name)
         FROM unnest($1::text[]) AS name
@@ -74,23 +73,15 @@ SELECT
 type DescribeHoldRow struct {
 	Pid            int32
 	ServerStarted  pgtype.Timestamptz
-	TableKey       int32
 	SubscriberKeys []int32
 }
 
-// Returns what a worker needs after TryHold has made it the owner.
-//
-//	table_key        The table's OID, or 0 if the table is missing.
-//	subscriber_keys  The second keys of the locks that HoldSubscribers would take.
+// Returns what a worker needs after TryHold has made it the owner. subscriber_keys has the second
+// keys of the locks that HoldSubscribers would take.
 func (q *Queries) DescribeHold(ctx context.Context, subscribers []string) (DescribeHoldRow, error) {
 	row := q.db.QueryRow(ctx, DescribeHold, subscribers)
 	var i DescribeHoldRow
-	err := row.Scan(
-		&i.Pid,
-		&i.ServerStarted,
-		&i.TableKey,
-		&i.SubscriberKeys,
-	)
+	err := row.Scan(&i.Pid, &i.ServerStarted, &i.SubscriberKeys)
 	return i, err
 }
 
@@ -647,10 +638,6 @@ const TryHold = `-- name: TryHold :one
 SELECT
     (CASE
         WHEN pg_is_in_recovery() THEN 'recovery'
-        WHEN NOT pg_try_advisory_xact_lock_shared(
-            $1::int, to_regclass('events.outbox')::oid::int
-        )
-        THEN 'busy'
         WHEN NOT pg_try_advisory_xact_lock($1::int, 0) THEN 'busy'
         WHEN set_config('application_name', $2::text, false) IS NOT NULL
         THEN 'owned'
@@ -663,8 +650,7 @@ type TryHoldParams struct {
 }
 
 // Like TryOwn, for a pooled worker: the locks last until the transaction ends. application_name is
-// set for the session, because it must survive when the worker renews its transaction. to_regclass
-// does not lock the table.
+// set for the session, because it must survive when the worker renews its transaction.
 func (q *Queries) TryHold(ctx context.Context, arg TryHoldParams) (string, error) {
 	row := q.db.QueryRow(ctx, TryHold, arg.LockKey, arg.Application)
 	var state string
@@ -679,10 +665,6 @@ SELECT
     pg_backend_pid() AS pid,
     (CASE
         WHEN pg_is_in_recovery() THEN false
-        WHEN NOT pg_try_advisory_lock_shared(
-            $1::int, to_regclass('events.outbox')::oid::int
-        )
-        THEN false
         ELSE pg_try_advisory_lock($1::int, 0)
     END)::boolean AS owned
 `
@@ -702,8 +684,6 @@ type TryOwnRow struct {
 // objsubid = 2:
 //
 //	(lock_key, 0)           Ownership. Replicas share it; a single worker holds it exclusively.
-//	(lock_key, table OID)   Ownership in schema version 10. Current workers share it, so that they
-//	                        never run beside a worker of that version.
 //	(setup_key, setup)      Advertises a fingerprint of the replica's configuration.
 //	(program_key, program)  Advertises which program the worker runs.
 //	(member_key, 0)         Shared by the working replicas, so that they can be counted.
@@ -735,10 +715,6 @@ SELECT
     pg_backend_pid() AS pid,
     (CASE
         WHEN pg_is_in_recovery() THEN false
-        WHEN NOT pg_try_advisory_lock_shared(
-            $1::int, to_regclass('events.outbox')::oid::int
-        )
-        THEN false
         ELSE pg_try_advisory_lock_shared($1::int, 0)
             AND pg_try_advisory_lock_shared($2::int, $3::int)
     END)::boolean AS owned,

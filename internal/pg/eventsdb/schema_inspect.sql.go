@@ -128,7 +128,7 @@ WHERE NOT p.granted
 UNION ALL
 SELECT 'EXECUTE ON FUNCTION events.outbox_' || f.name
 FROM string_to_table(
-    'unmarked settle move_due ranges bit blockers checkpoint scan advance fence', ' '
+    'unmarked settle move_due ranges bit blockers checkpoint scan fence', ' '
 ) AS f (name)
 WHERE NOT has_function_privilege(to_regproc('events.outbox_' || f.name)::oid, 'EXECUTE')
 UNION ALL

@@ -129,7 +129,7 @@ WHERE NOT EXISTS (
 )
 `
 
-// Deletes the delivery records of schema version 10 whose event no longer exists. A record that is
+// Deletes the rows of events.outbox_delivery whose event no longer exists. A record that is
 // older than its event is deleted too: the id was reused, and a subscriber would miss the new
 // event.
 func (q *Queries) ForgetOrphanedDeliveries(ctx context.Context) error {
@@ -225,8 +225,7 @@ type ForgetOrphanedOwedRow struct {
 	FirstID    int64
 }
 
-// Deletes the owed rows of events that no longer exist, and counts them for each subscriber. Run
-// AwaitOldWorkers first.
+// Deletes the owed rows of events that no longer exist, and counts them for each subscriber.
 // Index: outbox_aggregate_idx.
 // lost: deletes the rows whose id is gone, or now belongs to another aggregate.
 // moved: moves each deleted onward row to the next event of its aggregate that is published or

@@ -70,9 +70,7 @@ func (q *Queries) DeclareProduction(ctx context.Context, endpoint string) (int64
 
 const Endpoints = `-- name: Endpoints :one
 SELECT
-    COALESCE(
-        (SELECT to_jsonb(m) ->> 'production_endpoint' FROM events.outbox_meta m), ''
-    )::text AS production,
+    COALESCE((SELECT m.production_endpoint FROM events.outbox_meta m), '')::text AS production,
     COALESCE(current_setting('neon.endpoint_id', true), '')::text AS server
 `
 
@@ -82,7 +80,7 @@ type EndpointsRow struct {
 }
 
 // Returns the Neon endpoint that an operator has declared to be production, and the server's own.
-// Either can be ”. to_jsonb lets the query run on schemas that lack the column.
+// Either can be ”.
 func (q *Queries) Endpoints(ctx context.Context) (EndpointsRow, error) {
 	row := q.db.QueryRow(ctx, Endpoints)
 	var i EndpointsRow

@@ -70,8 +70,6 @@ UPDATE events.outbox_subscriber s
 SET paused_at = LEAST(s.paused_at, m.paused_at),
     withheld = s.withheld + m.withheld,
     known_types = s.known_types || m.known_types,
-    moved_types = s.moved_types || m.moved_types,
-    moved_except = s.moved_except || m.moved_except,
     former_names = s.former_names || m.former_names,
     links = s.links || m.links
 FROM events.outbox_subscriber m
@@ -139,6 +137,7 @@ SELECT (
     AND has_table_privilege('events.outbox_action', 'SELECT')
     AND has_table_privilege('events.outbox_subscriber', 'DELETE')
     AND has_column_privilege('events.outbox_receipt', 'subscriber', 'UPDATE')
+    AND has_column_privilege('events.outbox_attempt', 'subscriber', 'UPDATE')
 )::boolean
 `
 

@@ -210,7 +210,7 @@ SELECT
     p.subscriber, p.number, p.since, p.served, p.awaited,
     COALESCE(lower(p.unread), -9223372036854775807)::bigint AS first_id,
     ARRAY(
-        SELECT jsonb_array_elements_text(to_jsonb(s) -> 'known_types')
+        SELECT unnest(s.known_types)
         FROM events.outbox_subscriber s
         WHERE s.name = p.subscriber
     )::text[] AS known_types
@@ -244,8 +244,7 @@ type PeriodsOfGroupRow struct {
 //
 // The callers are the packages roster, periods, status and actions. Run HoldRoster before
 // any query that writes. db/schema/09_deploys.sql defines the table.
-// Returns the periods of all subscribers of a group, each subscriber's oldest first. to_jsonb lets
-// the query run on schemas that lack known_types, where groups can be renamed too.
+// Returns the periods of all subscribers of a group, each subscriber's oldest first.
 func (q *Queries) PeriodsOfGroup(ctx context.Context, groupName string) ([]PeriodsOfGroupRow, error) {
 	rows, err := q.db.Query(ctx, PeriodsOfGroup, groupName)
 	if err != nil {

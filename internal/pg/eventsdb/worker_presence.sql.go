@@ -113,7 +113,7 @@ SELECT COALESCE(
 )::boolean
 `
 
-// Reports whether the table exists and the role may read it. Older schemas do not have the table.
+// Reports whether the table exists and the role may read it.
 func (q *Queries) MayReadReports(ctx context.Context) (bool, error) {
 	row := q.db.QueryRow(ctx, MayReadReports)
 	var column_1 bool

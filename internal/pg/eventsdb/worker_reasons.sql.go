@@ -242,14 +242,9 @@ func (q *Queries) PreferBitmaps(ctx context.Context) error {
 
 const ReasonsAccess = `-- name: ReasonsAccess :one
 SELECT
-    COALESCE(has_table_privilege(to_regclass('events.outbox_action'), 'SELECT'), false)::boolean
-        AS reads_log,
-    COALESCE(has_table_privilege(h.attrelid, 'SELECT'), false)::boolean AS reads_history,
-    COALESCE(has_table_privilege(h.attrelid, 'INSERT'), false)::boolean AS writes_history
-FROM (SELECT) one
-LEFT JOIN pg_catalog.pg_attribute h
-    ON h.attrelid = to_regclass('events.outbox_subscription')
-    AND h.attname = 'ceded'
+    has_table_privilege('events.outbox_action', 'SELECT') AS reads_log,
+    has_table_privilege('events.outbox_subscription', 'SELECT') AS reads_history,
+    has_table_privilege('events.outbox_subscription', 'INSERT') AS writes_history
 `
 
 type ReasonsAccessRow struct {
@@ -258,7 +253,7 @@ type ReasonsAccessRow struct {
 	WritesHistory bool
 }
 
-// Reports whether the log and the history exist, and whether the role may read or extend them.
+// Reports whether the role may read or extend the log and the history.
 func (q *Queries) ReasonsAccess(ctx context.Context) (ReasonsAccessRow, error) {
 	row := q.db.QueryRow(ctx, ReasonsAccess)
 	var i ReasonsAccessRow

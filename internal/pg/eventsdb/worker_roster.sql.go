@@ -201,8 +201,8 @@ type EndNeedlessWalksParams struct {
 	PageSize int64
 }
 
-// Ends the subscribers' full walks, as Walk would, if one page shows that the table has no
-// published event. That is the case in a new outbox. Dropped types are left to a partial walk.
+// Ends the subscribers' walks, as Walk would, if one page shows that the table has no
+// published event. That is the case in a new outbox.
 // Index: outbox_pkey.
 func (q *Queries) EndNeedlessWalks(ctx context.Context, arg EndNeedlessWalksParams) error {
 	_, err := q.db.Exec(ctx, EndNeedlessWalks, arg.Names, arg.PageSize)
@@ -462,8 +462,7 @@ func (q *Queries) RosterGroups(ctx context.Context) ([]OutboxGroup, error) {
 
 const RosterSubscribers = `-- name: RosterSubscribers :many
 SELECT
-    s.name, s.group_name, s.types, s.patterns, s.claims, s.known_types, s.former_names, s.links,
-    s.moved_types, s.moved_except,
+    s.name, s.group_name, s.types, s.claims, s.known_types, s.former_names, s.links,
     COALESCE(s.received, 'null')::jsonb AS received,
     COALESCE(s.registration, 0)::bigint AS registration,
     (s.missing_since IS NOT NULL)::boolean AS missing,
@@ -481,13 +480,10 @@ type RosterSubscribersRow struct {
 	Name          string
 	GroupName     string
 	Types         []string
-	Patterns      []string
 	Claims        bool
 	KnownTypes    []string
 	FormerNames   []string
 	Links         []byte
-	MovedTypes    []string
-	MovedExcept   []string
 	Received      []byte
 	Registration  int64
 	Missing       bool
@@ -510,13 +506,10 @@ func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow
 			&i.Name,
 			&i.GroupName,
 			&i.Types,
-			&i.Patterns,
 			&i.Claims,
 			&i.KnownTypes,
 			&i.FormerNames,
 			&i.Links,
-			&i.MovedTypes,
-			&i.MovedExcept,
 			&i.Received,
 			&i.Registration,
 			&i.Missing,
@@ -547,17 +540,15 @@ func (q *Queries) RosterTime(ctx context.Context) (pgtype.Timestamptz, error) {
 const SaveLineage = `-- name: SaveLineage :exec
 UPDATE events.outbox_subscriber s
 SET known_types = $1::text[],
-    moved_types = $2::text[],
-    moved_except = $3::text[],
-    former_names = $4::text[],
-    links = $5::jsonb
-WHERE s.name = $6::text
+    moved_types = '{}',
+    moved_except = '{}',
+    former_names = $2::text[],
+    links = $3::jsonb
+WHERE s.name = $4::text
 `
 
 type SaveLineageParams struct {
 	KnownTypes  []string
-	MovedTypes  []string
-	MovedExcept []string
 	FormerNames []string
 	Links       []byte
 	Name        string
@@ -568,8 +559,6 @@ type SaveLineageParams struct {
 func (q *Queries) SaveLineage(ctx context.Context, arg SaveLineageParams) error {
 	_, err := q.db.Exec(ctx, SaveLineage,
 		arg.KnownTypes,
-		arg.MovedTypes,
-		arg.MovedExcept,
 		arg.FormerNames,
 		arg.Links,
 		arg.Name,
@@ -659,25 +648,10 @@ func (q *Queries) SetMissing(ctx context.Context, names []string) error {
 const Walk = `-- name: Walk :one
 WITH
 walker AS MATERIALIZED (
-    SELECT
-        s.name,
-        s.group_name <> '' AS named,
-        s.patterns, s.since,
-        s.walked IS NOT NULL AS whole,
-        s.group_name = '' AND s.since = 'infinity' AS only_unpublished,
-        CASE
-            WHEN s.walked IS NULL AND s.group_name <> '' THEN events.outbox_checkpoint(s.name)
-            ELSE '{(,)}'
-        END * int8multirange(
-            int8range(
-                LEAST(COALESCE(s.walked, $3::bigint), 9223372036854775806),
-                NULL,
-                '()'
-            )
-        ) AS ids
+    SELECT s.name, s.group_name <> '' AS named, s.patterns, s.since, s.walked
     FROM events.outbox_subscriber s
-    WHERE s.name = $4::text
-        AND (s.walked IS NOT NULL OR s.patterns <> $1::text[])
+    WHERE s.name = $2::text
+        AND s.walked IS NOT NULL
         AND NOT EXISTS (
             SELECT FROM events.outbox_owed o
             WHERE o.subscriber = ANY (ARRAY[s.name])
@@ -690,68 +664,36 @@ walker AS MATERIALIZED (
 ),
 slice AS MATERIALIZED (
     SELECT e.id, e.event_type, e.published_at
-    FROM walker, events.outbox_ranges(walker.ids) r
-    CROSS JOIN LATERAL (
-        (
-            SELECT u.id, u.event_type, u.published_at
-            FROM events.outbox u
-            WHERE walker.only_unpublished
-                AND u.published_at IS NULL
-                AND u.id BETWEEN r.first_id AND r.last_id
-            ORDER BY u.id
-            OFFSET 0
-        )
-        UNION ALL
-        (
-            SELECT a.id, a.event_type, a.published_at
-            FROM events.outbox a
-            WHERE NOT walker.only_unpublished
-                AND a.id BETWEEN r.first_id AND r.last_id
-            ORDER BY a.id
-            OFFSET 0
-        )
-    ) e
-    LIMIT $2::bigint
+    FROM events.outbox e
+    WHERE e.id > (SELECT w.walked FROM walker w)
+    ORDER BY e.id
+    LIMIT $1::bigint
 ),
 undelivered AS MATERIALIZED (
-    SELECT
-        e.id, e.aggregate_type, e.aggregate_id,
-        e.event_type LIKE ANY ($1::text[]) AS wanted
+    SELECT e.id, e.aggregate_type, e.aggregate_id
     FROM events.outbox e
     WHERE e.id = ANY (ARRAY(
         SELECT r.id
         FROM slice r, walker
         WHERE CASE
-            WHEN COALESCE(r.published_at, 'infinity') >= walker.since
+            WHEN NOT walker.named
+                AND r.published_at >= walker.since
                 AND r.event_type LIKE ANY (walker.patterns)
-                AND (
-                    r.published_at IS NOT NULL AND NOT walker.named
-                    OR NOT r.event_type LIKE ANY ($1::text[])
-                )
             THEN NOT EXISTS (SELECT FROM events.outbox_bit(walker.name, r.id))
         END
     ))
     FOR KEY SHARE OF e
 ),
 owed AS (
-    INSERT INTO events.outbox_owed (
-        outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-        next_retry_at
-    )
-    SELECT
-        l.id,
-        $4::text,
-        l.aggregate_type, l.aggregate_id, false,
-        CASE WHEN l.wanted THEN 0 ELSE 10 END,
-        CASE WHEN NOT l.wanted THEN $5::text END,
-        CASE WHEN l.wanted THEN now() ELSE 'infinity' END
+    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+    SELECT l.id, $2::text, l.aggregate_type, l.aggregate_id, false
     FROM undelivered l
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
 ),
 marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
     SELECT
-        $4::text,
+        $2::text,
         d.id >> 10,
         bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
     FROM (
@@ -769,20 +711,16 @@ marked AS (
     SET bits = k.bits | EXCLUDED.bits
 )
 UPDATE events.outbox_subscriber t
-SET walked = CASE WHEN walker.whole THEN reached.id END,
-    patterns = CASE
-        WHEN reached.id IS NULL THEN $1::text[]
-        ELSE t.patterns
-    END,
+SET walked = reached.id,
     since = CASE
-        WHEN reached.id IS NOT NULL OR NOT walker.whole THEN t.since
+        WHEN reached.id IS NOT NULL THEN t.since
         WHEN walker.named THEN '-infinity'
         ELSE 'infinity'
     END
 FROM
     walker,
     (
-        SELECT CASE WHEN count(*) = $2::bigint THEN max(r.id) END AS id
+        SELECT CASE WHEN count(*) = $1::bigint THEN max(r.id) END AS id
         FROM slice r
     ) reached
 WHERE t.name = walker.name
@@ -793,11 +731,8 @@ RETURNING
 `
 
 type WalkParams struct {
-	Patterns   []string
 	PageSize   int64
-	AfterID    int64
 	Subscriber string
-	Reason     string
 }
 
 type WalkRow struct {
@@ -806,38 +741,24 @@ type WalkRow struct {
 	LastID  int64
 }
 
-// Runs the next page of a subscriber's walk:
-//   - An undelivered event of a type that a worker before schema version 26 has dropped becomes the
-//     subscriber's dead letter, with `reason` as the error.
+// Runs the next page of a subscriber's walk, which SaveSubscriber has started:
 //   - In the unnamed group, a published event that the subscriber has not received gets an owed
 //     row.
 //   - In a named group, an event that was published before `since` is marked.
 //
-// There are two kinds of walk. A full walk, which SaveSubscriber starts, reads all events and
-// stores its position in `walked`. A partial walk, for a subscriber that has only dropped types,
-// reads just the events that may be unmarked, and resumes at after_id. A partial walk must not set
-// `walked`: a worker of an older Outbox version would finish it as a full walk, and then assume
-// that all bits have been written.
-//
-// The last page stores the new patterns, and returns `ended`. Other pages return the id reached.
-// last_id is the highest id in the table. No row is returned if another replica is running the
-// walk, or if onward rows still need the old patterns.
+// The last page returns `ended`. Other pages return the id reached. last_id is the highest id in
+// the table. No row is returned if another replica is running the walk, or if onward rows have yet
+// to be expanded.
 // rule:pending
-// Indexes: outbox_pkey, outbox_unpublished_idx.
-// walker: locks the subscriber, and computes the ids left to scan. `whole` denotes a full walk.
-// slice: the next page of events. Only one branch of the UNION ALL runs.
+// Index: outbox_pkey.
+// walker: locks the subscriber.
+// slice: the next page of events.
 // undelivered: the unmarked events that the normal fetch would not deliver.
-// owed: makes the wanted ones due now, and the others dead letters.
+// owed: makes them due now.
 // marked: sets the bits of those events and, in a named group, of the events published before
 // `since`.
 func (q *Queries) Walk(ctx context.Context, arg WalkParams) (WalkRow, error) {
-	row := q.db.QueryRow(ctx, Walk,
-		arg.Patterns,
-		arg.PageSize,
-		arg.AfterID,
-		arg.Subscriber,
-		arg.Reason,
-	)
+	row := q.db.QueryRow(ctx, Walk, arg.PageSize, arg.Subscriber)
 	var i WalkRow
 	err := row.Scan(&i.Ended, &i.Reached, &i.LastID)
 	return i, err

@@ -8,7 +8,6 @@ package pgnames
 import (
 	"fmt"
 	"hash/crc32"
-	"regexp"
 	"strings"
 
 	"github.com/outbox/outbox/internal/lib/redact"
@@ -63,8 +62,6 @@ const (
 	// ActionLock is held by the first transaction of an action of the console. The second key is
 	// the hashtext of the action's id.
 	ActionLock int32 = 0x6163746e // "actn"
-	// OwedLock is held by a worker of schema version 15 while it writes events.outbox_owed.
-	OwedLock int32 = 0x6f776564 // "owed"
 	// SubscriberLock is held in shared mode by an owner, once for each of its subscribers. The
 	// second key is the hashtext of the subscriber's name.
 	SubscriberLock int32 = 0x73756273 // "subs"
@@ -128,7 +125,7 @@ const maxDestination = 40
 // events. The destination is truncated if it is too long, or at its first secret. A truncated
 // destination gets a checksum, so that different destinations remain distinguishable.
 func OwnerRole(destination string) string {
-	return "owner (" + shorten(destination, "") + ")"
+	return "owner (" + shorten(destination) + ")"
 }
 
 // pooledSuffix ends the application_name of an owner behind a transaction pooler. The
@@ -143,12 +140,8 @@ func PooledApplication(destination string) string {
 // Pooled reports whether an owner's application_name comes from [PooledApplication].
 func Pooled(application string) bool { return strings.HasSuffix(application, ")"+pooledSuffix) }
 
-// checksumSuffix matches the checksum at the end of a truncated destination.
-var checksumSuffix = regexp.MustCompile(`~[0-9a-f]{8}$`)
-
-// shorten redacts and truncates a destination to fit into an application_name. sum is the checksum
-// from an earlier truncation, or "".
-func shorten(destination, sum string) string {
+// shorten redacts and truncates a destination to fit into an application_name.
+func shorten(destination string) string {
 	shown := redact.Addresses(destination)
 	if shown != destination {
 		shown = strings.SplitAfter(shown, redact.Mark)[0]
@@ -160,20 +153,20 @@ func shorten(destination, sum string) string {
 		}
 		return r
 	}, shown)
-	if sum == "" && (shown != destination || len(text) > maxDestination) {
+	var sum string
+	if shown != destination || len(text) > maxDestination {
 		sum = fmt.Sprintf("~%08x", crc32.ChecksumIEEE([]byte(destination)))
 	}
 	return text[:min(len(text), maxDestination-len(sum))] + sum
 }
 
 // Destination extracts the destination that [OwnerRole] put into an application_name, or returns
-// "". It redacts the result, because workers of earlier releases include a webhook's path.
+// "".
 func Destination(application string) string {
 	rest, found := strings.CutPrefix(application, OwnerApplication+" (")
 	if !found {
 		return ""
 	}
 	destination, _, _ := strings.Cut(rest, ")")
-	sum := checksumSuffix.FindString(destination)
-	return shorten(strings.TrimSuffix(destination, sum), sum)
+	return destination
 }

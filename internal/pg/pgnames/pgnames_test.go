@@ -25,11 +25,6 @@ func TestDestination(t *testing.T) {
 	if Destination(Application+OwnerRole(long)) == Destination(Application+OwnerRole(long+"/2")) {
 		t.Error("two long destinations look the same")
 	}
-	for destination, earlier := range map[string]string{long: "https://example.com/integration~ce52cb26", "http://a/b, stdout": "http://a/b, stdout"} {
-		if got, want := Destination(OwnerApplication+" ("+earlier+")"), Destination(Application+OwnerRole(destination)); got != want {
-			t.Errorf("a worker of an earlier release delivers to %q, and one of this to %q", got, want)
-		}
-	}
 	for _, application := range []string{"", "psql", OwnerApplication, OwnerApplication + " billing"} {
 		if got := Destination(application); got != "" {
 			t.Errorf("%q delivers to %q", application, got)

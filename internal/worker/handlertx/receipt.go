@@ -56,9 +56,9 @@ FROM events.outbox_complete(
           AND set_config('outbox.event_ids', $1::text, true) IS NOT NULL
           AND set_config('outbox.occurred_at', $4::text, true) IS NOT NULL
           AND ` + lowerSQL("idle_in_transaction_session_timeout", "$5::text::bigint") + `
-          AND ` + limitStatementsSQL("$7::text::bigint") + `
+          AND ` + limitStatementsSQL("$6::text::bigint") + `
           AND set_config(` + pgsession.ClientCheck + `, true) IS NOT NULL
-         THEN NULLIF($6::text, '')::bigint END,
+         THEN NULL::bigint END,
     convert_from(decode($2::text, 'hex'), 'UTF8') COLLATE "default") c`
 
 // completeArgs returns the arguments of [completeSQL] for a context that [openCompletion] accepts.
@@ -69,17 +69,13 @@ func completeArgs(ctx context.Context, limit time.Duration, events ...*event.Eve
 		ids = append(ids, fmt.Sprint(e.ID))
 		times = append(times, fmt.Sprint(e.OccurredAt.UnixMicro()))
 	}
-	var onlyID string
-	if len(events) == 1 {
-		onlyID = ids[0]
-	}
 	completion := dispatch.CompletionOf(ctx)
 	var idle time.Duration
 	if completion.Timeout > 0 {
 		idle = min(completion.Timeout, maxTimeout) + idleMargin
 	}
 	subscriber := hex.EncodeToString([]byte(subscriberOf(ctx)))
-	return []any{strings.Join(ids, ","), subscriber, groups.Registration(ctx), strings.Join(times, ","), milliseconds(idle), onlyID, milliseconds(limit)}
+	return []any{strings.Join(ids, ","), subscriber, groups.Registration(ctx), strings.Join(times, ","), milliseconds(idle), milliseconds(limit)}
 }
 
 // subscriberOf returns the stored name of the subscriber, for a context that [openCompletion]

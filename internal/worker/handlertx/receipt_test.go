@@ -146,14 +146,3 @@ func TestReceiptBelongsToItsEvent(t *testing.T) {
 		s.deliver(delivered, "")
 	})
 }
-
-// In older schemas, outbox_complete does not read the setting that lists the events.
-func TestSingleEventIsPassedAsArgument(t *testing.T) {
-	t.Parallel()
-	newLedger(t, 0).simulate("a function that needs the id writes the receipt", 1, func(t *testing.T, s *service) {
-		s.subscribe(s.handler("pool", succeed))
-		_, err := s.pool.Exec(s.ctx, "ALTER FUNCTION events.outbox_complete RETURNS NULL ON NULL INPUT")
-		expect.NoError(t, err)
-		s.deliver(delivered, "")
-	})
-}

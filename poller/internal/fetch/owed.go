@@ -9,7 +9,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/flow"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -124,17 +123,9 @@ func (s *Source) expand(ctx context.Context, params eventsdb.ExpandOnwardParams)
 // Backfill runs one step of a subscriber's one-time scan of past events; see the query Walk.
 // progressed is false if another replica is running a step or has finished the scan, or if replay
 // requests must be expanded first.
-func (s *Source) Backfill(
-	ctx context.Context, sub roster.Subscriber, after int64, limit int,
-) (progress eventsdb.WalkRow, progressed bool, err error) {
+func (s *Source) Backfill(ctx context.Context, subscriber string, limit int) (progress eventsdb.WalkRow, progressed bool, err error) {
 	err = s.session.RunWrite(ctx, "prepare a subscriber", func(ctx context.Context) (err error) {
-		progress, err = s.session.Queries.Walk(ctx, eventsdb.WalkParams{
-			Subscriber: sub.Name,
-			Patterns:   sub.Patterns,
-			Reason:     roster.Unwanted,
-			AfterID:    after,
-			PageSize:   int64(limit),
-		})
+		progress, err = s.session.Queries.Walk(ctx, eventsdb.WalkParams{Subscriber: subscriber, PageSize: int64(limit)})
 		progressed = err == nil
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil

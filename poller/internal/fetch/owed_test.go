@@ -100,7 +100,7 @@ func TestOwed(t *testing.T) {
 			var progress eventsdb.WalkRow
 			var progressed bool
 			f.FailEach(t, func() (err error) {
-				progress, progressed, err = f.Backfill(t.Context(), f.mail, 0, 2)
+				progress, progressed, err = f.Backfill(t.Context(), f.mail.Name, 2)
 				return err
 			})
 			expect.Equal(t, fmt.Sprint("progress of step ", step), progress, want)

@@ -27,7 +27,6 @@ type States struct {
 // State is a subscriber's stored state.
 type State struct {
 	Name         string
-	Patterns     []string
 	Since        pgjson.Time
 	Registration int64
 	Erasures     int64 // When it changes, the worker reads its queued events again.

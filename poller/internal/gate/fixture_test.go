@@ -151,7 +151,7 @@ func (g *steppedGate) connect(ctx context.Context) (_ *pgx.Conn, err error) {
 func (g *steppedGate) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
 	g.busy = true
 	if data.SQL == eventsdb.CloseGate {
-		attempts := data.Args[2].(int32)
+		attempts := data.Args[1].(int32)
 		g.pauseAt(fmt.Sprintf("wait %dms", 200*attempts))
 	}
 	// The statement's timeout must not expire during a pause.

@@ -217,11 +217,7 @@ func (g *Gate) tryClose(queries *eventsdb.Queries) error {
 		g.setState(Closing)
 	}
 	return withTimeout(func(ctx context.Context) error {
-		result, err := queries.CloseGate(ctx, eventsdb.CloseGateParams{
-			Attempts:  int32(attempts),
-			LockKey:   int64(pgnames.GateLock),
-			ClosedKey: pgnames.GateClosedLock,
-		})
+		result, err := queries.CloseGate(ctx, eventsdb.CloseGateParams{Attempts: int32(attempts), ClosedKey: pgnames.GateClosedLock})
 		if err != nil {
 			return err
 		}

@@ -88,9 +88,7 @@ func TestGateBehindAnotherGroup(t *testing.T) {
 	t.Parallel()
 	g := startGate(t)
 	other := g.db.Connect(t)
-	_, err := eventsdb.New(other).CloseGate(t.Context(), eventsdb.CloseGateParams{
-		Attempts: 1, LockKey: int64(pgnames.GateLock), ClosedKey: pgnames.GateClosedLock,
-	})
+	_, err := eventsdb.New(other).CloseGate(t.Context(), eventsdb.CloseGateParams{Attempts: 1, ClosedKey: pgnames.GateClosedLock})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package partitionlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -194,7 +195,7 @@ type candidate struct {
 // that runs alone instead of sharing the events with other replicas.
 func newCandidate(t *testing.T, db *pgtest.DB, setup int32) *candidate {
 	t.Helper()
-	c := &candidate{elector: NewElector(Config{Program: setup, Setup: setup})}
+	c := &candidate{elector: NewElector(Config{Program: cmp.Or(setup, 3), Setup: setup})}
 	config, err := pgx.ParseConfig(db.URL)
 	if err != nil {
 		t.Fatal(err)

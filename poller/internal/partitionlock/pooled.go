@@ -99,9 +99,6 @@ func (e *Elector) holdLocks(tried eventsdb.DescribeHoldRow) session.HoldLocks {
 		locks.FirstKeys = append(locks.FirstKeys, first)
 		locks.SecondKeys = append(locks.SecondKeys, second)
 	}
-	if tried.TableKey != 0 {
-		share(e.keys.Owner, tried.TableKey)
-	}
 	share(e.keys.Program, e.Program)
 	for _, key := range tried.SubscriberKeys {
 		share(pgnames.SubscriberLock, key)

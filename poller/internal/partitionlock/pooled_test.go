@@ -24,7 +24,6 @@ func TestPooledWorker(t *testing.T) {
 		time.Sleep(1200 * time.Millisecond)
 		keys := pgnames.KeysOf(w.held.GroupNumber)
 		expect.MustEqual(t, "ownership locks", len(g.secondKeys(w.held.PID, keys.Owner, "ExclusiveLock")), 1)
-		expect.MustEqual(t, "locks against workers of schema 10", len(g.secondKeys(w.held.PID, keys.Owner, "ShareLock")), 1)
 		expect.MustEqual(t, "subscribers' locks", len(g.secondKeys(w.held.PID, pgnames.SubscriberLock, "ShareLock")), 2)
 		var programs []int32
 		for _, conn := range w.conns {

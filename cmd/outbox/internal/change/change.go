@@ -163,7 +163,7 @@ func (c change) notes(ctx context.Context, app *cli.App, conn *pgx.Conn, s *sele
 	if s.withdraws {
 		return notes, err
 	}
-	if err != nil { // Such a pass must also work on an older schema.
+	if err != nil {
 		app.Warn("cannot tell whether other matching events will still be sent", err)
 	}
 	for line := range strings.Lines(notes) {

@@ -55,10 +55,10 @@ func (c *Client) Do(ctx context.Context, limit time.Duration, do func(context.Co
 	state, installed, err := ReadSchema(ctx, Queries(c.conn))
 	if err == nil {
 		c.Target.warnOfHiddenRows(ctx, c.conn)
-		err = explainOldSchema(do(ctx, c.conn), installed)
+		err = do(ctx, c.conn)
 	}
-	// On an old server, no migration would help. The commands that work there are not refused.
-	if state.ServerMajor != 0 && (installed.Version < MinSchemaVersion || errors.Is(err, preflight.ErrNotMigrated)) {
+	// On an old server, no migration would help.
+	if state.ServerMajor != 0 && installed.Version < schema.Latest {
 		err = cmp.Or(schema.CheckServer(state.ServerMajor), err)
 	}
 	timedOut := err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
@@ -123,10 +123,10 @@ func ReadSchema(ctx context.Context, queries *eventsdb.Queries) (state eventsdb.
 	if err != nil {
 		return state, installed, fmt.Errorf("read the schema's version: %w", err)
 	}
-	if installed.Version < MinSchemaVersion {
+	if installed.Version < schema.Latest {
 		return state, installed, &preflight.UnmigratedError{
 			Cause: fmt.Errorf("database %q has version %d of the schema, this needs %d",
-				state.Database, installed.Version, MinSchemaVersion),
+				state.Database, installed.Version, schema.Latest),
 			Advice: installed.UpgradeAdvice(),
 		}
 	}

@@ -15,8 +15,6 @@ import (
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
-	"github.com/outbox/outbox/internal/pg/schema"
-	"github.com/outbox/outbox/internal/worker/preflight"
 )
 
 // explainedError replaces the text of an error with advice.
@@ -119,14 +117,4 @@ func ExplainPrivilege(err error, user string) error {
 		return err
 	}
 	return Explainf(err, `user %q is missing a privilege (%s): %s`, user, pg.Message, words.GrantsAdvice)
-}
-
-// explainOldSchema attributes an error about a missing column, table or function to the schema
-// version, if that is outdated.
-func explainOldSchema(err error, installed schema.Installed) error {
-	switch errtext.SQLState(err) {
-	case errtext.UndefinedColumn, errtext.UndefinedTable, errtext.UndefinedFunction:
-		return cmp.Or(preflight.CheckVersion(installed), err)
-	}
-	return err
 }

@@ -27,8 +27,6 @@ const (
 	// diagnosisTimeout is the SessionTimeout of status and doctor, which must answer quickly during
 	// an incident.
 	diagnosisTimeout = 3 * time.Second
-	// MinSchemaVersion is the oldest schema version that commands support.
-	MinSchemaVersion = 14
 )
 
 // Target is the database that a command connects to.

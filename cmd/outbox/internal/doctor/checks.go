@@ -91,10 +91,6 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 
 // checkWorkers reports the problems of `outbox status` that are about workers and groups.
 func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
-	// Skip this check if the schema is outdated, which checkSchema reports.
-	if version, err := e.q.SchemaVersion(ctx); err != nil || version < migrations.Latest {
-		return "", err
-	}
 	o, err := status.Look(ctx, e.Conn)
 	if errors.As(err, &e.lock) { // The table was locked after Run checked it.
 		return "", nil
@@ -281,19 +277,10 @@ func (e *Examination) checkSchema(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	version := installed.Version
-	switch {
-	case version < migrations.Latest:
-		text := fmt.Sprintf("the schema has version %d, and this program needs %d", version, migrations.Latest)
-		if installed.ForeignTool {
-			text += ": apply the missing steps with your migration tool (for goose, add --format goose)"
-		}
-		e.add("schema", ResultProblem, installed.UpgradeCommand(), "%s", text)
-		return "", nil
-	case version > migrations.Latest:
+	if installed.Version > migrations.Latest {
 		e.add("schema", ResultNote, "",
 			"the schema has version %d, and this program knows %d: workers keep running; use a newer program to check the schema",
-			version, migrations.Latest)
+			installed.Version, migrations.Latest)
 		return "", nil
 	}
 
@@ -308,7 +295,7 @@ func (e *Examination) checkSchema(ctx context.Context) (string, error) {
 	if len(names) > 0 {
 		e.add("schema", ResultProblem, "outbox migrate up", "%s", firstAndCount(names))
 	}
-	return fmt.Sprintf("the schema is complete, with version %d", version), err
+	return fmt.Sprintf("the schema is complete, with version %d", installed.Version), err
 }
 
 func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {

@@ -112,7 +112,8 @@ The oldest migration created events.outbox. Rolling it back deletes every event,
 confirm it with --yes. Below version 16, --yes is also required while a subscriber is paused or has
 undelivered events. Version 16 cannot be rolled back while there are named groups or missing
 subscribers, nor version 17 while events are scheduled. Rolling back version 27 ends outbox
-protect, with a warning. Stop the workers first.`,
+protect, with a warning. Stop the workers first. The commands for groups and scheduled events need
+the newest version, so run them before the first rollback.`,
 		Example: `  outbox migrate down                roll back the newest migration
   outbox migrate down --all --yes    delete the outbox and all events`,
 	}

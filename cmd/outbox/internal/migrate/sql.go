@@ -61,7 +61,7 @@ The first lines of each file say if it cannot run in a transaction.`,
 
 	cmd.Flags().Var(&from, "from",
 		"the `VERSION` that the database has; without it, the script creates the whole schema")
-	cmd.Flags().Var(&to, "to", "the `VERSION` to end at, for workers of an earlier release")
+	cmd.Flags().Var(&to, "to", "the `VERSION` to end at")
 	format = flagtype.AddChoice(cmd, "format", "", string(migrations.FormatPlain),
 		"the form that your tool runs; plain is for all but goose",
 		string(migrations.FormatPlain), string(migrations.FormatPSQL),

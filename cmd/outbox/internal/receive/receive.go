@@ -21,12 +21,8 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-const (
-	// minSchemaVersion is the first schema version that records received events.
-	minSchemaVersion = 15
-	// bodyTimeout bounds the reading of a request with events.
-	bodyTimeout = 30 * time.Second
-)
+// bodyTimeout bounds the reading of a request with events.
+const bodyTimeout = 30 * time.Second
 
 // receiveFlags are the flags of `outbox receive`.
 type receiveFlags struct {
@@ -119,7 +115,8 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 			return cli.UsageErrorf("%s: %w", app.FlagSource("from"), err)
 		}
 	}
-	if err := target.WithOutbox(ctx, database.QueryTimeout, checkSchema); err != nil {
+	// WithOutbox checks the connection and the schema.
+	if err := target.WithOutbox(ctx, database.QueryTimeout, func(context.Context, *pgx.Conn) error { return nil }); err != nil {
 		return err
 	}
 
@@ -166,14 +163,4 @@ func (f *receiveFlags) serve(ctx context.Context, in http.Handler, pool *pgxpool
 	}
 	log.Info().Stringer("address", bound).Bool("signed", len(f.secretFiles) > 0).Msg("receiving")
 	return stop, nil
-}
-
-// checkSchema returns an error if the schema is too old for the inbox.
-func checkSchema(ctx context.Context, conn *pgx.Conn) error {
-	_, installed, err := database.ReadSchema(ctx, database.Queries(conn))
-	if err == nil && installed.Version < minSchemaVersion {
-		err = fmt.Errorf("the outbox schema has version %d, and receiving needs %d: %s",
-			installed.Version, minSchemaVersion, installed.UpgradeAdvice())
-	}
-	return err
 }

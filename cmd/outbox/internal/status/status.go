@@ -18,7 +18,6 @@ import (
 	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgnames"
-	"github.com/outbox/outbox/internal/pg/schema"
 )
 
 // NewCommand returns `outbox status`.
@@ -208,18 +207,13 @@ func countCell(n states.Number, tone screen.Tone) screen.Cell {
 // footer names the database and summarises its configuration.
 func (s *statusReport) footer() string {
 	parts := []string{s.Database + " at " + s.server, "notifications " + s.Notify}
-	switch {
-	case s.SchemaVersion < s.SchemaNeeded:
-		installed := schema.Installed{Version: int32(s.SchemaVersion), ForeignTool: s.ForeignTool}
-		parts = append(parts, fmt.Sprintf("schema %d, and this build needs %d: %s",
-			s.SchemaVersion, s.SchemaNeeded, installed.UpgradeAdvice()))
-	case s.SchemaVersion > s.SchemaNeeded:
+	if s.SchemaVersion > s.SchemaNeeded {
 		parts = append(parts, fmt.Sprintf("schema %d, and this build knows %d: use a newer outbox",
 			s.SchemaVersion, s.SchemaNeeded))
-	default:
+	} else {
 		parts = append(parts, fmt.Sprintf("schema %d", s.SchemaVersion))
 	}
-	if !s.Scheduled.Readable && s.SchemaVersion >= s.SchemaNeeded {
+	if !s.Scheduled.Readable {
 		parts = append(parts, "cannot read events.outbox_scheduled")
 	}
 	if slices.ContainsFunc(s.Workers.Owners, func(o status.Owner) bool { return pgnames.Pooled(o.Application) }) {

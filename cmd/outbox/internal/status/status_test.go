@@ -9,13 +9,6 @@ import (
 	"github.com/outbox/outbox/internal/operate/status"
 )
 
-func TestOldSchemaIsNamed(t *testing.T) {
-	t.Parallel()
-	if text := (&statusReport{Overview: &status.Overview{SchemaVersion: 14, SchemaNeeded: 15}}).footer(); !strings.Contains(text, "schema 14, and this build needs 15: run `outbox migrate up`") {
-		t.Errorf("status: %s", text)
-	}
-}
-
 func TestLongProblemKeepsLink(t *testing.T) {
 	t.Parallel()
 	const link = manual.URL + "operations.md#backlog-grows"

@@ -1,4 +1,4 @@
--- Schema of the outbox, version 28.
+-- Schema of the outbox, version 29.
 -- It adopts an existing events.outbox, or creates that table. Each part commits alone, and is tried
 -- again while the table is locked, so publishers keep running. If goose fails, run it again: until
 -- the last part, a comment on events.outbox_meta says which parts to skip.
@@ -24,7 +24,7 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NULL THEN
         RETURN;
     END IF;
-    IF events.outbox_schema_version() <> 28 THEN
+    IF events.outbox_schema_version() <> 29 THEN
         RAISE EXCEPTION 'the outbox schema exists already, and has version %. '
             'If you are resetting this database, first run DROP SCHEMA events CASCADE, '
             'which deletes all events. '
@@ -41,7 +41,7 @@ CREATE SCHEMA IF NOT EXISTS events;
 DO $outbox_step$
 BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL
-       OR obj_description(to_regclass('events.outbox_meta'), 'pg_class') LIKE 'installing version 28, part %' THEN
+       OR obj_description(to_regclass('events.outbox_meta'), 'pg_class') LIKE 'installing version 29, part %' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -224,7 +224,7 @@ CREATE TABLE events.outbox_meta (
 INSERT INTO events.outbox_meta (adopted)
 VALUES (to_regclass('events.outbox') IS NOT NULL);
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 1';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 1';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -255,7 +255,7 @@ CREATE TABLE IF NOT EXISTS events.outbox (
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 1' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 1' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -281,7 +281,7 @@ BEGIN
 END
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 2';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 2';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -305,7 +305,7 @@ CREATE INDEX CONCURRENTLY outbox_dead_idx ON events.outbox (id)
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 2' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 2' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -358,7 +358,7 @@ AFTER UPDATE ON events.outbox
 FOR EACH ROW
 WHEN (NEW.retry_count < OLD.retry_count)
 EXECUTE FUNCTION events.outbox_keep_retry_count();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 3';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 3';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -458,7 +458,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 3' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 3' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -527,7 +527,7 @@ BEGIN
 END
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 4';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 4';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -587,7 +587,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 4' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 4' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -705,7 +705,7 @@ CREATE TRIGGER outbox_announce_reset
 AFTER INSERT OR UPDATE OF namespace OR DELETE OR TRUNCATE ON events.outbox_meta
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_announce_retry();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 5';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 5';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -722,7 +722,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 5' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 5' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -751,8 +751,7 @@ CREATE TABLE events.outbox_subscriber (
 
     -- The subscriber skips events whose published_at is before `since`, which is normally infinity
     -- in the unnamed group, and -infinity in a named group. A finite time asks for a backfill, a
-    -- walk through the table that turns the time into bits or owed rows. The backfill also removes
-    -- dropped types from `patterns`.
+    -- walk through the table that turns the time into bits or owed rows.
     since           TIMESTAMPTZ NOT NULL DEFAULT 'infinity',
     walked          BIGINT,       -- the id that the backfill has reached
     missing_since   TIMESTAMPTZ,  -- when its group started without it
@@ -774,25 +773,25 @@ CREATE TABLE events.outbox_subscriber (
     -- True until the subscriber has claimed the events of its types that had no subscriber.
     claims          BOOLEAN NOT NULL DEFAULT true,
 
-    -- For each type, whether the subscriber gets events from the inbox. Workers of earlier releases
-    -- do not update the column, so it is valid only while its keys equal `types`.
+    -- For each type, whether the subscriber gets events from the inbox. The column is valid only
+    -- while its keys equal `types`.
     received        JSONB,
 
     -- Deploys (09_deploys.sql). A move hands a type, with its backlog, to another subscriber.
     registration    BIGINT,                        -- the group's fencing token
     known_types     TEXT[] NOT NULL DEFAULT '{}',  -- its present and its dropped types
-    moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- the types that have moved to it or from it
-    moved_except    TEXT[] NOT NULL DEFAULT '{}',  -- the exceptions to those patterns
+    moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- unused, but workers of schema 28 read it
+    moved_except    TEXT[] NOT NULL DEFAULT '{}',  -- likewise
     former_names    TEXT[] NOT NULL DEFAULT '{}',  -- without the group
 
     -- Its attempts and delays, for display only. Workers use their own configuration.
     retry_schedule  JSONB,
 
     -- Which subscribers have had its types before, and whether the progress moved, so that a
-    -- version can be reverted. Only workers of schema 26 need moved_types and moved_except.
+    -- version can be reverted.
     links           JSONB NOT NULL DEFAULT '[]'
 );
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 6';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 6';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -809,7 +808,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 6' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 6' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1183,7 +1182,7 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_complete(BIGINT, TEXT) FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 7';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 7';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1200,7 +1199,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 7' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 7' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1358,7 +1357,7 @@ BEGIN
     advanced := FOUND AND remaining <> stored.checkpoint;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 8';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 8';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1375,7 +1374,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 8' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 8' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1570,7 +1569,7 @@ AFTER INSERT OR UPDATE OF name, types, missing_since, registration OR DELETE
 ON events.outbox_subscriber
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_end_registration();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 9';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 9';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1587,7 +1586,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 9' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 9' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1740,7 +1739,7 @@ AFTER INSERT ON events.outbox_deleted
 DEFERRABLE INITIALLY DEFERRED
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_clear_marks();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 10';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 10';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1757,7 +1756,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 10' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 10' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1784,7 +1783,7 @@ CREATE INDEX outbox_scheduled_refused_idx
 ON events.outbox_scheduled (due_at)
 WHERE retry_at IS NOT NULL;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 11';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 11';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1921,7 +1920,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 11' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 11' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2002,7 +2001,7 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_move_due() FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 12';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 12';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2019,7 +2018,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 12' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 12' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2036,7 +2035,7 @@ CREATE TABLE events.outbox_received (
 
 CREATE INDEX outbox_received_at_idx
 ON events.outbox_received (received_at);
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 13';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 13';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2053,7 +2052,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 13' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 13' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2146,7 +2145,7 @@ AS $$
           ORDER BY o.next_retry_at OFFSET 0) e
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 14';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 14';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2175,7 +2174,7 @@ FROM events.outbox_failed();
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 14' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 14' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2364,7 +2363,7 @@ CREATE TRIGGER outbox_restart_subscriptions
 AFTER TRUNCATE ON events.outbox_attempt
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_track_subscriptions();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 15';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 15';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2381,7 +2380,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 15' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 15' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2522,7 +2521,7 @@ WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> '
            @> '{id, event, kept_at, kept_by}');
 
 SELECT events.outbox_drop_statistics('events.outbox');
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 16';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 16';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2539,7 +2538,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 16' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 16' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2570,7 +2569,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 17';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 17';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2587,7 +2586,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 17' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 17' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2667,7 +2666,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 28, part 18';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 18';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2684,7 +2683,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 28, part 18' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 18' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2694,7 +2693,7 @@ SET LOCAL lock_timeout = '1s';
 -- db/schema/18_version.sql
 CREATE FUNCTION events.outbox_schema_version() RETURNS INTEGER
 LANGUAGE sql STABLE PARALLEL SAFE
-AS 'SELECT 28';
+AS 'SELECT 29';
 
 UPDATE events.outbox_meta SET namespace = namespace WHERE false;
 COMMENT ON TABLE events.outbox_meta IS NULL;
@@ -2835,8 +2834,8 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 28 AND 28 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 28 to 28', found_version;
+    IF found_version NOT BETWEEN 29 AND 29 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 29 to 29', found_version;
     END IF;
 END
 $$;
@@ -2844,7 +2843,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF events.outbox_schema_version() <> 28 THEN
+    IF events.outbox_schema_version() <> 29 THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
