@@ -176,7 +176,6 @@ func (w *Worker) newRecorder(db *database, p *poller.Poller) *history.Recorder {
 		DB:        pgsession.Statements(db.Pool),
 		Group:     w.cfg.Group,
 		Ahead:     w.clock.Offset,
-		Retries:   w.dispatcher.Delays(),
 		Schedules: w.dispatcher.Schedules(),
 		Leads:     p.Keeper,
 		Log:       w.cfg.Log,

@@ -82,9 +82,6 @@ type Schedule struct {
 	Delays []time.Duration `json:"delays_ns"`
 }
 
-// Delays returns [Schedule.Delays] for a subscriber without retry options.
-func (d *Dispatcher) Delays() []time.Duration { return d.schedule(retry.Options{}).Delays }
-
 // Schedules returns the schedule of each subscriber, by name.
 func (d *Dispatcher) Schedules() map[string]Schedule {
 	common := d.schedule(retry.Options{}) // once, because a long schedule of a BackOff is costly

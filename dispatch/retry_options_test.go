@@ -75,7 +75,6 @@ func TestSchedulesFollowEachSubscribersOptions(t *testing.T) {
 	subscribe(t, d, "plain", succeed)
 	subscribe(t, d, "brief", succeed, dispatch.WithMaxAttempts(2))
 	subscribe(t, d, "quick", succeed, dispatch.WithRetry(dispatch.Ladder(0)))
-	wantEqual(t, "default delays", d.Delays(), []time.Duration{time.Minute, time.Minute})
 	wantEqual(t, "schedules", d.Schedules(), map[string]dispatch.Schedule{
 		"plain": {Attempts: 3, Delays: []time.Duration{time.Minute, time.Minute}},
 		"brief": {Attempts: 2, Delays: []time.Duration{time.Minute}},

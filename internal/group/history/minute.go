@@ -27,9 +27,6 @@ type Minute struct {
 	// Away lists the subscribers whose receivers were unavailable (circuit breaker open) at the
 	// minute's last write.
 	Away map[string]Away `json:"away,omitempty"`
-	// Retries is the retry schedule: the delay in seconds after the first failed attempt, the
-	// second, and so on. An event that fails after the last delay becomes a dead letter.
-	Retries []float64 `json:"retries,omitempty"`
 }
 
 // Calls counts handler calls.

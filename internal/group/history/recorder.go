@@ -45,8 +45,6 @@ type Config struct {
 	Ahead func() time.Duration
 	// Away returns the subscribers whose receivers are unavailable, and since when.
 	Away func() map[string]Away
-	// Retries are the delays between the attempts, for commands that do not read Schedules.
-	Retries []time.Duration
 	// Schedules holds each subscriber's retry schedule. They are written with the statistics, and
 	// when Leads first reports that the worker leads its group.
 	Schedules map[string]dispatch.Schedule
@@ -221,9 +219,6 @@ func (r *Recorder) writeMinute(ctx context.Context) error {
 	if minute := now.Truncate(time.Minute); !minute.Equal(r.minute) {
 		r.minute = minute
 		r.totals = Minute{}
-		for _, d := range r.cfg.Retries {
-			r.totals.Retries = append(r.totals.Retries, d.Seconds())
-		}
 	}
 	if !changed {
 		return nil

@@ -73,7 +73,6 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		Took95:       make(map[string]time.Duration),
 		streaks:      make(map[string]failureStreak),
 		openBreakers: make(map[string]history.Away),
-		schedules:    make(map[string]inspect.RetrySchedule),
 	}
 	for _, row := range rows {
 		i := int(row.Minute.Time.Sub(since) / time.Minute)
@@ -84,15 +83,11 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		maps.DeleteFunc(m.Away, func(_ string, away history.Away) bool { return away.Paused })
 		minutes[i].Merge(m)
 		r.LastAt = row.Minute.Time.UTC()
-		if len(m.Retries) > 0 {
-			r.addWorkerSchedule(&m)
-		}
 	}
-	recorded, err := inspect.ReadRetrySchedules(ctx, q)
+	r.schedules, err = inspect.ReadRetrySchedules(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	maps.Copy(r.schedules, recorded)
 
 	for i := range minutes {
 		r.addMinute(i, &minutes[i])
@@ -171,23 +166,6 @@ func (r *Rates) addRecent(minutes []history.Minute) {
 			}
 		}
 		maps.Copy(r.openBreakers, m.Away)
-	}
-}
-
-// addWorkerSchedule applies a worker's default schedule to the subscribers that it has called.
-// Workers built for schema versions before 26 record no other.
-func (r *Rates) addWorkerSchedule(m *history.Minute) {
-	const truncatedAt = 100 // A list of this length does not tell the limit.
-	var s inspect.RetrySchedule
-	if len(m.Retries) < truncatedAt {
-		s.Attempts = len(m.Retries) + 1
-	}
-	for _, seconds := range m.Retries {
-		s.Delays = append(s.Delays, time.Duration(seconds*float64(time.Second)))
-	}
-	r.schedules[""] = s
-	for subscriber := range m.Took {
-		r.schedules[subscriber] = s
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/group/history"
 	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
@@ -31,19 +30,6 @@ func TestRetryTimeLeft(t *testing.T) {
 	for _, s := range []inspect.RetrySchedule{{}, {Attempts: math.MaxInt, Delays: ladder}} {
 		if got, ok := s.TimeLeft(1); ok {
 			t.Errorf("%d attempts: a forecast of %s", s.Attempts, got)
-		}
-	}
-}
-
-// A worker of schema 25 records at most 100 delays, and no limit.
-func TestScheduleOfAnOlderWorker(t *testing.T) {
-	t.Parallel()
-	for delays, want := range map[int]int{9: 10, 99: 100, 100: 0} {
-		r := Rates{schedules: make(map[string]inspect.RetrySchedule)}
-		r.addWorkerSchedule(&history.Minute{Retries: slices.Repeat([]float64{60}, delays)})
-		_, forecast := r.scheduleOf("").TimeLeft(1)
-		if r.MaxAttempts() != want || forecast != (want > 0) {
-			t.Errorf("%d delays: %d attempts, want %d; forecast: %t", delays, r.MaxAttempts(), want, forecast)
 		}
 	}
 }
