@@ -29,6 +29,13 @@ func (r *runner) buildRef(ctx context.Context, rows []row, current []string) err
 		return fmt.Errorf("extract commit %q: %w: %s", r.ref, err, output)
 	}
 	for _, folder := range current {
+		if _, err := os.Stat(filepath.Join(tree, folder)); err != nil {
+			// The harness imports packages that the commit has in other places.
+			fmt.Printf("%s has no %s, so it runs its own benchmarks\n", r.ref, folder)
+			return r.compile(ctx, rows, older)
+		}
+	}
+	for _, folder := range current {
 		target := filepath.Join(tree, folder)
 		err := errors.Join(os.RemoveAll(target), os.CopyFS(target, os.DirFS(folder)))
 		if err != nil {
