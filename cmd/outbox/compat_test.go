@@ -40,7 +40,7 @@ func TestCompatibility(t *testing.T) {
 	present := library.surface(slices.Sorted(maps.Keys(promised)))
 	maps.Copy(present, program)
 	for _, name := range unannouncedBreaks(promised, present, manualPage(t, "CHANGELOG.md")) {
-		t.Errorf("restore `%s`, or name it like this in the changelog's section \"Unreleased\"\nreleased: %s\nnow:      %s",
+		t.Errorf("restore `%s`, or name it like this in the table of the changelog's section \"Unreleased\"\nreleased: %s\nnow:      %s",
 			name, promised[name], present[name])
 	}
 	if !*update || t.Failed() {
@@ -59,12 +59,12 @@ func TestCompatibility(t *testing.T) {
 }
 
 // unannouncedBreaks returns the promised names that are gone or have another type, and that the
-// changelog's section "Unreleased" does not have in backticks. A name that is gone stands for its
-// parts too, such as the fields of a type or the flags of a command.
+// changelog's section "Unreleased" does not have in the first column of a table. A name that is
+// gone stands for its parts too, such as the fields of a type or the flags of a command.
 func unannouncedBreaks(promised, present surface, changelog string) (names []string) {
 	_, unreleased, _ := strings.Cut(changelog, "\n## Unreleased\n")
 	unreleased, _, _ = strings.Cut(unreleased, "\n## ")
-	unreleased = strings.Join(strings.Fields(unreleased), " ")
+	announced := strings.Join(firstColumn.FindAllString(unreleased, -1), "")
 	var gone []string
 	for _, name := range slices.Sorted(maps.Keys(promised)) {
 		isPart := slices.ContainsFunc(gone, func(whole string) bool {
@@ -76,7 +76,7 @@ func unannouncedBreaks(promised, present surface, changelog string) (names []str
 		if present[name] == "" {
 			gone = append(gone, name)
 		}
-		if !strings.Contains(unreleased, "`"+name+"`") {
+		if !strings.Contains(announced, "`"+name+"`") {
 			names = append(names, name)
 		}
 	}
@@ -92,11 +92,12 @@ func TestUnannouncedBreaks(t *testing.T) {
 	present := surface{"outbox run": "command", "outbox run --since": "flag string", "outbox new": "command"}
 	both := []string{"outbox run --since", "sink.Options"}
 	for changelog, want := range map[string][]string{
-		"## Unreleased\n`outbox run\n  --since` and `sink.Options`": nil,
-		"## Unreleased\n### Gone\n`sink.Options`":                   {"outbox run --since"},
-		"## Unreleased\n`outbox run` and sink.Options":              both,
-		"## Unreleased\n\n## v1\n`sink.Options`":                    both,
-		"## v1\n`sink.Options`":                                     both,
+		"## Unreleased\n| `outbox run --since`, `sink.Options` | none |":            nil,
+		"## Unreleased\n### Gone\n| `sink.Options` | none |":                        {"outbox run --since"},
+		"## Unreleased\n| `outbox run`, sink.Options | none |":                      both,
+		"## Unreleased\n| `sink.Old` | `sink.Options` |\nUse `outbox run --since`.": both,
+		"## Unreleased\n\n## v1\n| `sink.Options` | none |":                         both,
+		"## v1\n| `sink.Options` | none |":                                          both,
 	} {
 		if got := unannouncedBreaks(promised, present, "# Changelog\n"+changelog); !slices.Equal(got, want) {
 			t.Errorf("with the changelog %q: got %q, want %q", changelog, got, want)
