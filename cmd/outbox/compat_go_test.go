@@ -60,7 +60,8 @@ func loadGoAPI(t *testing.T) goAPI {
 			t.Fatal(err)
 		}
 		for _, identifier := range p.Scope().Names() {
-			name, object := shortName(importPath+"."+identifier), p.Scope().Lookup(identifier)
+			name := shortName(importPath + "." + identifier)
+			object := p.Scope().Lookup(identifier)
 			if _, isType := object.(*types.TypeName); isType {
 				api.types[name] = types.Unalias(object.Type())
 			}
@@ -108,7 +109,8 @@ func (api goAPI) declare(name string, object types.Object) {
 // declareType adds a type, and its fields and methods as names of their own. A struct may gain
 // those. An interface may not, since users implement it, so its text lists its methods.
 func (api goAPI) declareType(name string, t types.Type) {
-	definition, receiver := t.Underlying().String(), types.Type(types.NewPointer(t))
+	definition := t.Underlying().String()
+	var receiver types.Type = types.NewPointer(t)
 	switch underlying := t.Underlying().(type) {
 	case *types.Struct:
 		definition = "struct"
