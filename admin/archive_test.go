@@ -55,7 +55,7 @@ func TestArchive(t *testing.T) {
 		db := pgtest.Database(t)
 		states := []string{fixture.IsOld, fixture.IsRecent, fixture.IsPending, fixture.IsRetrying, fixture.IsDead}
 		rapid.Check(t, func(rt *rapid.T) {
-			fixture.Exec(t, db, "TRUNCATE events.outbox CASCADE")
+			db.Exec(t, "TRUNCATE events.outbox CASCADE")
 			old := 0
 			// Use fewer than ten batches, so that the scan cannot stop early.
 			for i, which := range rapid.SliceOfN(rapid.IntRange(0, len(states)-1), 1, 27).Draw(rt, "states") {
@@ -87,7 +87,7 @@ func TestArchive(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		series := func(n int, state string) {
-			fixture.Exec(t, db, fmt.Sprintf(`WITH new AS (INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at, next_retry_at)
+			db.Exec(t, fmt.Sprintf(`WITH new AS (INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at, next_retry_at)
 				SELECT 'order', gen_random_uuid(), 'Placed', '{}', %s FROM generate_series(1, %d) RETURNING id) SELECT count(*) FROM new`, state, n))
 		}
 		series(200, "NULL, 'infinity'")
@@ -99,7 +99,7 @@ func TestArchive(t *testing.T) {
 		if err != nil || n.Events != 50 || n.StoppedAt == nil || *n.StoppedAt != 350 {
 			t.Errorf("archived %v (%v), want 50 up to 350", n, err)
 		}
-		fixture.Exec(t, db, "TRUNCATE events.outbox CASCADE")
+		db.Exec(t, "TRUNCATE events.outbox CASCADE")
 		series(200, "'infinity', NULL") // An infinite published_at is neither old nor recent.
 		series(1, "now() - interval '31 days', NULL")
 		n, err = admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{BatchSize: 10, Pause: -1})
@@ -221,8 +221,8 @@ func TestArchiveGoesOnBehindEventsThatStay(t *testing.T) {
 		"refused by Allow":      {published: longAgo, refused: staying},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fixture.Exec(t, db, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
-			fixture.Exec(t, db, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at)
+			db.Exec(t, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
+			db.Exec(t, fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at)
 				SELECT 'order', md5('one')::uuid, 'Placed', '{}', %s, %s FROM generate_series(1, %d); %s`, longAgo, c.published, staying, c.then))
 			last := fixture.AddEvent(t, db, 1, fixture.IsOld)
 			o := admin.ArchiveOptions{BatchSize: 2, Pause: -1}

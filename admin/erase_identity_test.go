@@ -22,10 +22,10 @@ func TestEveryTableOfOursHasAReplicaIdentity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fixture.Exec(t, db, "CREATE PUBLICATION everything FOR ALL TABLES")
+	db.Exec(t, "CREATE PUBLICATION everything FOR ALL TABLES")
 	for _, table := range fixture.QueryValue[[]string](t, db, `SELECT array_agg(format('%I.%I', schemaname, tablename)) FROM pg_tables
 		WHERE schemaname IN ('events', 'audit', 'public')`) {
-		fixture.Exec(t, db, "DELETE FROM "+table+" WHERE false")
+		db.Exec(t, "DELETE FROM "+table+" WHERE false")
 	}
 }
 
@@ -37,9 +37,9 @@ func TestEraseOldCopiesUnderPublication(t *testing.T) {
 	seedPersonalData(t, db, "customer", "ann@shop.test")
 	role, asWorker := db.AsWorker(t)
 	for _, table := range []string{`"Mine"`, "busy", "theirs", "keyed", "unpublished", "insert_only", "strangers"} {
-		fixture.Exec(t, db, fmt.Sprintf("CREATE TABLE public.%s AS TABLE events.outbox_discarded; ALTER TABLE public.%[1]s OWNER TO %s", table, role))
+		db.Exec(t, fmt.Sprintf("CREATE TABLE public.%s AS TABLE events.outbox_discarded; ALTER TABLE public.%[1]s OWNER TO %s", table, role))
 	}
-	fixture.Exec(t, db, fmt.Sprintf(`ALTER TABLE public.theirs OWNER TO CURRENT_USER;
+	db.Exec(t, fmt.Sprintf(`ALTER TABLE public.theirs OWNER TO CURRENT_USER;
 		ALTER TABLE public.keyed ADD PRIMARY KEY (id);
 		UPDATE public.strangers SET event = '{}';
 		GRANT USAGE ON SCHEMA audit, public TO %s; GRANT ALL ON ALL TABLES IN SCHEMA audit, public TO %[1]s;
@@ -67,7 +67,7 @@ func TestEraseOldCopiesUnderPublication(t *testing.T) {
 		}
 	}
 
-	fixture.Exec(t, db, remedy)
+	db.Exec(t, remedy)
 	if _, err := reader.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)
 	}

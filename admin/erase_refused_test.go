@@ -49,12 +49,12 @@ func TestEraseFindsRefusedMessages(t *testing.T) {
 	}
 	for _, customer := range []string{"ann", "bob"} {
 		archived := addRefusedMessage(t, db, customer, "first")
-		fixture.Exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
+		db.Exec(t, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
 		discarded := addRefusedMessage(t, db, customer, "second")
-		fixture.Exec(t, db, "UPDATE events.outbox SET "+fixture.IsDead+" WHERE id = $1", discarded)
+		db.Exec(t, "UPDATE events.outbox SET "+fixture.IsDead+" WHERE id = $1", discarded)
 		owed := addRefusedMessage(t, db, customer, "third")
 		fixture.AddOwedRow(t, db, owed, "mail", "2, 'no "+customer+"@shop.test', 'infinity'")
-		fixture.Exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
+		db.Exec(t, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
 			'mail', jsonb_build_object('since', now(), 'reason', $2 || '@shop.test', 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, owed, customer)
 		must(auditfill.Run(t.Context(), db.Pool, auditfill.Options{Pause: -1}))
 		must(admin.Archive(t.Context(), db.Pool, admin.ArchiveOptions{
@@ -64,7 +64,7 @@ func TestEraseFindsRefusedMessages(t *testing.T) {
 		must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: customer + "@shop.test"}))
 	}
 	// This event uses the type of refused messages for unrelated data.
-	fixture.Exec(t, db, `SELECT events.publish('other', 1, 'outbox.refused', '["bob@shop.test"]')`)
+	db.Exec(t, `SELECT events.publish('other', 1, 'outbox.refused', '["bob@shop.test"]')`)
 
 	before := dumpDatabase(t, db)
 	for _, dry := range []bool{true, false} {

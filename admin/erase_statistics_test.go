@@ -30,14 +30,14 @@ func TestEraseLeavesNothingInStatistics(t *testing.T) {
 	// "mine" and "theirs" are tables of copies with statistics, as an earlier release created them.
 	// The role owns only "mine" of the two. "strangers" has similar columns, but is unrelated.
 	role, asWorker := db.AsWorker(t)
-	fixture.Exec(t, db, fmt.Sprintf(`CREATE TABLE public.mine AS TABLE events.outbox_discarded;
+	db.Exec(t, fmt.Sprintf(`CREATE TABLE public.mine AS TABLE events.outbox_discarded;
 		CREATE TABLE public.theirs AS TABLE events.outbox_discarded;
 		CREATE TABLE public.strangers AS SELECT id, event -> 'payload' AS event FROM events.outbox_discarded;
 		GRANT USAGE ON SCHEMA audit, public TO %s; GRANT ALL ON ALL TABLES IN SCHEMA audit, public TO %[1]s;
 		ALTER TABLE public.mine OWNER TO %[1]s; ALTER TABLE public.strangers OWNER TO %[1]s`, role))
 	for _, table := range fixture.QueryValue[[]string](t, db, `SELECT array_agg(format('%I.%I', schemaname, tablename)) FROM pg_tables
 		WHERE schemaname IN ('events', 'audit', 'public')`) {
-		fixture.Exec(t, db, "ANALYZE "+table)
+		db.Exec(t, "ANALYZE "+table)
 	}
 
 	const remedy = "SELECT events.outbox_drop_statistics('public.theirs')"
@@ -55,7 +55,7 @@ func TestEraseLeavesNothingInStatistics(t *testing.T) {
 		}
 	}
 
-	fixture.Exec(t, db, remedy)
+	db.Exec(t, remedy)
 	if _, err := admin.Erase(t.Context(), asWorker.Connect(t), "customer/bob@shop.test", admin.EraseOptions{}); err != nil {
 		t.Error(err)
 	}

@@ -44,8 +44,8 @@ func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string
 	discarded := next()
 	owed := next()
 	pending := next()
-	fixture.Exec(t, db, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
-	fixture.Exec(t, db, "UPDATE events.outbox SET "+fixture.IsDead+" WHERE id = $1", discarded)
+	db.Exec(t, "UPDATE events.outbox SET published_at = now() - interval '1 year' WHERE id = $1", archived)
+	db.Exec(t, "UPDATE events.outbox SET "+fixture.IsDead+" WHERE id = $1", discarded)
 	fixture.AddOwedRow(t, db, owed, "mail", "2, 'no "+address+"', now() + interval '1 hour'")
 
 	must(auditfill.Run(t.Context(), db.Pool, auditfill.Options{Pause: -1}))
@@ -54,9 +54,9 @@ func seedPersonalData(t *testing.T, db *pgtest.DB, aggregateType, address string
 		Copy:  admin.CopyTable(pgx.Identifier{"public", `Old "events"`}),
 	}))
 	must(admin.Discard(t.Context(), db.Pool, []admin.Part{{Event: discarded}}, admin.CopyTable(admin.Discarded), admin.Order{About: "error contains " + address}))
-	fixture.Exec(t, db, "INSERT INTO events.outbox_attempt VALUES ($1, 'mail', now(), 1, $2)", owed, address)
-	fixture.Exec(t, db, "SELECT events.schedule($1::text || $2::text, now() + interval '1 day', $1::text, $2::text, 'Reminded')", aggregateType, address)
-	fixture.Exec(t, db, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
+	db.Exec(t, "INSERT INTO events.outbox_attempt VALUES ($1, 'mail', now(), 1, $2)", owed, address)
+	db.Exec(t, "SELECT events.schedule($1::text || $2::text, now() + interval '1 day', $1::text, $2::text, 'Reminded')", aggregateType, address)
+	db.Exec(t, `INSERT INTO events.outbox_minute SELECT now(), gen_random_uuid(), jsonb_build_object('away', jsonb_build_object(
 		'mail', jsonb_build_object('since', now(), 'reason', $2::text, 'aggregate', aggregate_id))) FROM events.outbox WHERE id = $1`, pending, address)
 }
 
@@ -85,7 +85,7 @@ func TestEraseLeavesNoTraceInADump(t *testing.T) {
 	db := databaseWithAudit(t)
 	seedPersonalData(t, db, "customer", "ann@shop.test")
 	seedPersonalData(t, db, "customer", "bob@shop.test")
-	fixture.Exec(t, db, insertStoppedGroup+`; SELECT events.publish('namesake', events.aggregate_id('customer', 'ann@shop.test'), 'Changed', '"bob@shop.test"');
+	db.Exec(t, insertStoppedGroup+`; SELECT events.publish('namesake', events.aggregate_id('customer', 'ann@shop.test'), 'Changed', '"bob@shop.test"');
 		INSERT INTO events.outbox_minute VALUES (now(), gen_random_uuid(), '{"away": {"older release": {"reason": "ann@shop.test"}}}');
 		CREATE TABLE public.strangers AS SELECT 1::bigint AS id, jsonb_build_object('id', 1, 'by', 'bob@shop.test',
 			'aggregate_type', 'customer', 'aggregate_id', events.aggregate_id('customer', 'ann@shop.test')) AS event`)
@@ -133,7 +133,7 @@ func TestEraseNamesTheTablesThatKeepData(t *testing.T) {
 	db := databaseWithAudit(t)
 	seedPersonalData(t, db, "customer", "ann")
 	role, asWorker := db.AsWorker(t)
-	fixture.Exec(t, db, fmt.Sprintf(`GRANT USAGE ON SCHEMA audit, public TO %s; GRANT SELECT ON audit.events TO %[1]s;
+	db.Exec(t, fmt.Sprintf(`GRANT USAGE ON SCHEMA audit, public TO %s; GRANT SELECT ON audit.events TO %[1]s;
 		CREATE TABLE public.ruled AS TABLE events.outbox_discarded; CREATE RULE stay AS ON DELETE TO public.ruled DO INSTEAD NOTHING;
 		CREATE TABLE public.hidden AS TABLE events.outbox_discarded; ALTER TABLE public.hidden ENABLE ROW LEVEL SECURITY;
 		ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY whole ON events.outbox TO %[1]s USING (true);
@@ -180,8 +180,8 @@ func TestEraseWaitsForWriters(t *testing.T) {
 		},
 	} {
 		fixture.AddOwedRow(t, db, fixture.PublishAbout(t, db, "customer", "42"), "mail", fixture.OwedDead)
-		fixture.Exec(t, db, "UPDATE events.outbox SET "+fixture.IsRetrying+" WHERE id = $1", fixture.PublishAbout(t, db, "customer", "42"))
-		fixture.Exec(t, db, "SELECT events.schedule('k', now(), 'customer', 42, 'Reminded')")
+		db.Exec(t, "UPDATE events.outbox SET "+fixture.IsRetrying+" WHERE id = $1", fixture.PublishAbout(t, db, "customer", "42"))
+		db.Exec(t, "SELECT events.schedule('k', now(), 'customer', 42, 'Reminded')")
 
 		erased := make(chan error, 1)
 		err := pgx.BeginFunc(t.Context(), db.Connect(t), func(tx pgx.Tx) error {
@@ -260,7 +260,7 @@ func TestEraseFindsAUUIDWithoutDashes(t *testing.T) {
 func TestSkippedDeleteWarnsOnce(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	fixture.Exec(t, db, insertStoppedGroup+"; SELECT events.publish('customer', n, 'Changed') FROM generate_series(1, 4) n")
+	db.Exec(t, insertStoppedGroup+"; SELECT events.publish('customer', n, 'Changed') FROM generate_series(1, 4) n")
 	dead := fixture.AddEvent(t, db, 1, fixture.IsDead)
 	warnings := 0
 	config := db.Pool.Config().ConnConfig

@@ -19,7 +19,7 @@ import (
 func TestOnlyCallbacksMayIdle(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	fixture.Exec(t, db, `CREATE TABLE limits (value text);
+	db.Exec(t, `CREATE TABLE limits (value text);
 		CREATE FUNCTION note_limit() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
 			INSERT INTO public.limits VALUES (current_setting('idle_in_transaction_session_timeout')); RETURN NULL; END$$;
 		CREATE TRIGGER note_limit AFTER DELETE ON events.outbox FOR EACH ROW EXECUTE FUNCTION note_limit()`)

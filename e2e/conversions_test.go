@@ -129,8 +129,8 @@ func (r release) deploy(group, subscribers string) (stop func()) {
 	return func() { r.must(w.stop()) }
 }
 
-// settlesAt waits until no running subscriber has work left, and the calls are as wanted. A repeated
-// event is listed twice.
+// settlesAt waits until no running subscriber has work left, and the calls are as wanted. A
+// repeated event is listed twice.
 func (r release) settlesAt(want string) {
 	r.Helper()
 	pgtest.Eventually(r, func() error {

@@ -8,7 +8,8 @@ import (
 )
 
 // TestLogRecords checks that publishers and workers write no more WAL records than on the
-// specification's bare table. internal/lab/measure/costs.go measures the other costs of our additions.
+// specification's bare table. internal/lab/measure/costs.go measures the other costs of our
+// additions.
 func TestLogRecords(t *testing.T) {
 	t.Parallel()
 	// After a checkpoint, an insert also logs its sequence. On the shared server, other tests force

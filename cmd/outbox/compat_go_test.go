@@ -33,8 +33,8 @@ var (
 // goAPI is the exported Go API of the libraries. Its names have the form "sink/kafka.Scheme" or
 // "outbox.Config.Pool".
 //
-// apidiff cannot take its place. It needs the release's source or export data, and it reports a type
-// that moves to another package as changed, even if an alias stays behind.
+// apidiff cannot take its place. It needs the release's source or export data, and it reports a
+// type that moves to another package as changed, even if an alias stays behind.
 type goAPI struct {
 	declared map[string]string     // the text of each name's type, with whole import paths
 	types    map[string]types.Type // what the name of a type means, also of an alias or an internal type

@@ -1,5 +1,5 @@
--- Reads the facts from which internal/operate/states derives which subscribers have not yet received
--- an event. Run TuneLookups first.
+-- Reads the facts from which internal/operate/states derives which subscribers have not yet
+-- received an event. Run TuneLookups first.
 --
 -- db/queries/README.md explains the terms and the planner hints.
 

@@ -111,12 +111,12 @@ func TestPassMakesTheNextLackedEventDue(t *testing.T) {
 		parts = append(parts, states.Part{Event: 1, Subscriber: name})
 	}
 	fixture.MarkHandled(t, db, "search/replayed", 2, 3, 4, 5)
-	fixture.Exec(t, db, "UPDATE events.outbox_owed SET onward = true WHERE subscriber = 'search/replayed'")
+	db.Exec(t, "UPDATE events.outbox_owed SET onward = true WHERE subscriber = 'search/replayed'")
 
 	if n, err := actions.Pass(t.Context(), db.Pool, parts, actions.Order{}); err != nil || n != 3 {
 		t.Fatal(n, err)
 	}
-	fixture.AssertOwedRows(t, db, "1 mail dead", "1 search/index dead", "1 search/replayed dead", "3 search/index", "3 search/replayed onward", "4 mail")
+	assertOwedRows(t, db, "1 mail dead", "1 search/index dead", "1 search/replayed dead", "3 search/index", "3 search/replayed onward", "4 mail")
 }
 
 // Replay and Resend skip events that the subscriber does not want or has not handled yet.
@@ -134,13 +134,13 @@ func TestReplayAndResendTakeWhatASubscriberHasHad(t *testing.T) {
 		!slices.Equal(shown, []actions.Replayed{want, want}) {
 		t.Errorf("%+v after %+v, %v", done, shown, err)
 	}
-	fixture.AssertOwedRows(t, db, "3 search/index onward")
+	assertOwedRows(t, db, "3 search/index onward")
 
-	fixture.Exec(t, db, "DELETE FROM events.outbox_owed")
+	db.Exec(t, "DELETE FROM events.outbox_owed")
 	if _, err := actions.Resend(t.Context(), db.Pool, []int64{1, 2, 3}, "", actions.Order{}); err != nil {
 		t.Fatal(err)
 	}
-	fixture.AssertOwedRows(t, db, "2 mail", "3 search/index")
+	assertOwedRows(t, db, "2 mail", "3 search/index")
 }
 
 // Events 2 and 4 must stay in the table, because the group "search" has not received them.
@@ -191,7 +191,7 @@ func TestReplayBesideAnArchive(t *testing.T) {
 	if err := <-replayed; err != nil {
 		t.Fatal(err)
 	}
-	fixture.AssertOwedRows(t, db, "2 mail onward")
+	assertOwedRows(t, db, "2 mail onward")
 }
 
 // Retrying a Part that names no subscriber retries the event for the unnamed group. Failures in a
@@ -208,7 +208,7 @@ func TestFollowAWholeEventInTheUnnamedGroup(t *testing.T) {
 	fixture.AddOwedRow(t, db, 1, "mail", fixture.OwedDead)
 	fixture.AddOwedRow(t, db, 2, "search/index", fixture.OwedDead)
 	fixture.AddOwedFailure(t, db, "search/index", 3, fixture.OwedDead)
-	fixture.Exec(t, db, "INSERT INTO events.outbox_attempt SELECT outbox_id, subscriber, now(), 1, last_error FROM events.outbox_owed")
+	db.Exec(t, "INSERT INTO events.outbox_attempt SELECT outbox_id, subscriber, now(), 1, last_error FROM events.outbox_owed")
 	p, err := inspect.Follow(t.Context(), db.Pool, done.Action)
 	if err != nil || p.Failed != 1 || p.Published != 1 || p.Left != 1 {
 		t.Errorf("got %+v, error %v", p, err)
@@ -230,7 +230,7 @@ func TestFollowAWholeEventThatWasPassedAndMovedToOwedRows(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	fixture.Exec(t, db, "UPDATE events.outbox SET next_retry_at = NULL")
+	db.Exec(t, "UPDATE events.outbox SET next_retry_at = NULL")
 	fixture.AddOwedRow(t, db, 1, "mail", fixture.OwedDead)
 	fixture.AddOwedRow(t, db, 2, "mail", fixture.OwedDead)
 	fixture.AddOwedRow(t, db, 2, "crm", fixture.OwedWaiting)

@@ -52,7 +52,7 @@ func TestDiscard(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		// The copy must include columns that the service has added.
-		fixture.Exec(t, db, "ALTER TABLE events.outbox ADD COLUMN region TEXT DEFAULT 'eu'")
+		db.Exec(t, "ALTER TABLE events.outbox ADD COLUMN region TEXT DEFAULT 'eu'")
 		for range 30 {
 			fixture.AddEvent(t, db, 1, fixture.IsDead)
 		}
@@ -91,7 +91,7 @@ func TestDiscard(t *testing.T) {
 			if err != nil || n != 1 {
 				t.Fatalf("got %d, error %v", n, err)
 			}
-			fixture.Exec(t, db, `INSERT INTO events.outbox SELECT (jsonb_populate_record(NULL::events.outbox, event)).* FROM public."odd ""name""" WHERE id = $1`, id)
+			db.Exec(t, `INSERT INTO events.outbox SELECT (jsonb_populate_record(NULL::events.outbox, event)).* FROM public."odd ""name""" WHERE id = $1`, id)
 			if again := fixture.QueryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id); again != row {
 				t.Errorf("restored: %s, was %s", again, row)
 			}
@@ -105,7 +105,7 @@ func TestDiscard(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		dead := fixture.AddEvent(t, db, 1, fixture.IsDead)
-		fixture.Exec(t, db, `CREATE TABLE dropping (id BIGINT, event JSONB);
+		db.Exec(t, `CREATE TABLE dropping (id BIGINT, event JSONB);
 			CREATE FUNCTION drop_it() RETURNS TRIGGER LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
 			CREATE TRIGGER t BEFORE INSERT ON dropping FOR EACH ROW EXECUTE FUNCTION drop_it();
 			CREATE TABLE nothing (id BIGINT, event JSONB);
@@ -169,7 +169,7 @@ func TestDiscard(t *testing.T) {
 		other := fixture.AddEvent(t, db, 1, fixture.IsDead)
 		id := fixture.AddEvent(t, db, 1, fixture.IsDead)
 		null := fixture.AddEvent(t, db, 1, fixture.IsDead+", payload = 'null'")
-		fixture.Exec(t, db, `UPDATE events.outbox SET payload = '{"odd": "\\u0001, \\\\ and \"quotes\" 1e400"}', last_error = E'a\nb\t\\.' WHERE id = $1`, id)
+		db.Exec(t, `UPDATE events.outbox SET payload = '{"odd": "\\u0001, \\\\ and \"quotes\" 1e400"}', last_error = E'a\nb\t\\.' WHERE id = $1`, id)
 		row := fixture.QueryValue[string](t, db, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
 		var lines bytes.Buffer
 		before := strings.Replace(row, `"a\n`, `"before\n`, 1)
@@ -272,16 +272,16 @@ func TestDiscardForASubscriber(t *testing.T) {
 		t.Errorf("kept %s: %v", kept.Bytes(), err)
 	}
 	want := map[states.Part]bool{{Event: part, Subscriber: "crm"}: false, {Event: part, Subscriber: "audit"}: false}
-	if got := fixture.OwedRows(t, db); !maps.Equal(got, want) {
+	if got := owedRows(t, db); !maps.Equal(got, want) {
 		t.Errorf("remaining: %v, want %v", got, want)
 	}
 
 	// Restore the dead letter with the SQL from the runbook.
-	fixture.Exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail') ON CONFLICT DO NOTHING")
-	fixture.Exec(t, db, "CREATE TABLE kept AS SELECT id, $1::jsonb AS event, now() AS kept_at FROM events.outbox WHERE id = "+fmt.Sprint(part), kept.String())
-	fixture.Exec(t, db, putBackScript(t, part))
+	db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail') ON CONFLICT DO NOTHING")
+	db.Exec(t, "CREATE TABLE kept AS SELECT id, $1::jsonb AS event, now() AS kept_at FROM events.outbox WHERE id = "+fmt.Sprint(part), kept.String())
+	db.Exec(t, putBackScript(t, part))
 	want[states.Part{Event: part, Subscriber: "mail"}] = false
-	if got := fixture.OwedRows(t, db); !maps.Equal(got, want) {
+	if got := owedRows(t, db); !maps.Equal(got, want) {
 		t.Errorf("restored: %v, want %v", got, want)
 	}
 
@@ -312,17 +312,17 @@ func TestPutBackAfterChanges(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			id := fixture.QueryValue[int64](t, db, "SELECT events.publish('order', 42, 'InvoicePaid', '{}')")
-			fixture.Exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail')")
+			db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail')")
 			fixture.AddOwedRow(t, db, id, "mail", fixture.OwedDead)
 			parts := []states.Part{{Event: id, Subscriber: "mail"}}
 			n, err := actions.Discard(t.Context(), db.Pool, parts, admin.CopyTable(pgx.Identifier{"public", "kept"}), actions.Order{})
 			if err != nil || n != 1 {
 				t.Fatalf("got %d, error %v", n, err)
 			}
-			fixture.Exec(t, db, "UPDATE events.outbox SET published_at = now();"+c.change)
+			db.Exec(t, "UPDATE events.outbox SET published_at = now();"+c.change)
 
-			fixture.Exec(t, db, putBackScript(t, id))
-			if got := fixture.OwedRows(t, db); len(got) != c.deadLetters {
+			db.Exec(t, putBackScript(t, id))
+			if got := owedRows(t, db); len(got) != c.deadLetters {
 				t.Errorf("restored %v, want %d dead letters", got, c.deadLetters)
 			}
 			if !fixture.QueryValue[bool](t, db, "SELECT published_at IS NOT NULL FROM events.outbox") {

@@ -25,7 +25,7 @@ func TestRenameGroup(t *testing.T) {
 	}
 
 	rename("", "billing", "billing/crm", "billing/mail")
-	fixture.AssertOwedRows(t, db, "2 billing/mail dead", "3 billing/mail later")
+	assertOwedRows(t, db, "2 billing/mail dead", "3 billing/mail later")
 	if n := fixture.QueryValue[int](t, db, "SELECT count(next_retry_at) FROM events.outbox"); n != 0 {
 		t.Errorf("%d events have kept the failure in their own row", n)
 	}
@@ -35,9 +35,9 @@ func TestRenameGroup(t *testing.T) {
 	}
 	rename("billing", "shop", "shop/crm", "shop/mail")
 
-	fixture.Exec(t, db, "UPDATE events.outbox SET published_at = now() WHERE id > 1")
+	db.Exec(t, "UPDATE events.outbox SET published_at = now() WHERE id > 1")
 	rename("shop", "", "crm", "mail")
-	fixture.AssertOwedRows(t, db, "2 mail dead", "3 mail later", "4 crm", "4 mail")
+	assertOwedRows(t, db, "2 mail dead", "3 mail later", "4 crm", "4 mail")
 }
 
 func TestChangesOfGroupsAreRefused(t *testing.T) {
@@ -45,7 +45,7 @@ func TestChangesOfGroupsAreRefused(t *testing.T) {
 	db := fixture.DatabaseWithEvents(t, fixture.IsPending)
 	ctx := t.Context()
 	fixture.RegisterSubscribers(t, db, "mail", "relay/kafka", "search/index", "search/paid")
-	fixture.Exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('find/index'), ('search/old')")
+	db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('find/index'), ('search/old')")
 	if _, err := db.Connect(t).Exec(ctx, "SELECT pg_advisory_lock_shared($1, 0)", pgnames.KeysOf(1).Owner); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func TestForgetInGroups(t *testing.T) {
 	if err := errors.Join(actions.ForgetGroup(ctx, db.Pool, "search"), actions.Forget(ctx, db.Pool, "relay/a"), actions.Rename(ctx, db.Pool, "mail/a", "mail/b")); err != nil {
 		t.Fatal(err)
 	}
-	fixture.AssertOwedRows(t, db, "1 mail/b dead")
+	assertOwedRows(t, db, "1 mail/b dead")
 	if got := fixture.QueryValue[string](t, db, "SELECT string_agg(name || ' ' || subscriber, ', ') FROM events.outbox_group, events.outbox_mark"); got != "mail mail/b" {
 		t.Errorf("groups and bits: %s", got)
 	}

@@ -72,7 +72,7 @@ func TestRedriveForASubscriber(t *testing.T) {
 			t.Error("the event that failed for all subscribers is not due")
 		}
 		want := map[states.Part]bool{{Event: part, Subscriber: "mail"}: true, {Event: waits, Subscriber: "mail"}: false}
-		if got := fixture.OwedRows(t, db); !maps.Equal(got, want) {
+		if got := owedRows(t, db); !maps.Equal(got, want) {
 			t.Errorf("%v, want %v", got, want)
 		}
 	})

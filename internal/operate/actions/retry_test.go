@@ -85,7 +85,7 @@ func TestRedrive(t *testing.T) {
 	t.Run("retries all matches across several batches", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		fixture.Exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, next_retry_at)
+		db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, next_retry_at)
 			SELECT 'order', gen_random_uuid(), CASE WHEN i % 2 = 0 THEN 'Placed' ELSE 'Paid' END, '{}', 10, 'infinity' FROM generate_series(1, 2400) i`)
 		done, err := actions.Retry(t.Context(), db.Pool, fixture.FindParts(t, db.Pool, inspect.Filter{State: states.Dead, EventType: "Paid"}), actions.Order{})
 		if err != nil || done.Parts != 1200 || len(done.Overtaken) != 0 {
@@ -172,7 +172,7 @@ func TestRedrive(t *testing.T) {
 		younger := fixture.AddEvent(t, db, 1, fixture.IsPending)
 		found := fixture.AddEvent(t, db, 2, fixture.IsDead)
 		ids := fixture.FindParts(t, db.Pool, inspect.Filter{State: states.Dead})
-		fixture.Exec(t, db, fmt.Sprintf("UPDATE events.outbox SET %s WHERE id = %d", fixture.IsDead, younger))
+		db.Exec(t, fmt.Sprintf("UPDATE events.outbox SET %s WHERE id = %d", fixture.IsDead, younger))
 		if done, err := actions.Retry(t.Context(), db.Pool, ids, actions.Order{}); err != nil || done.Parts != 1 {
 			t.Errorf("got %+v, error %v", done, err)
 		}

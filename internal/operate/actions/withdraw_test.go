@@ -141,7 +141,7 @@ func TestWithdrawBesideAReplay(t *testing.T) {
 		t.Fatal(err)
 	}
 	expand()
-	fixture.AssertOwedRows(t, db, "1 mail", "2 mail dead", "3 mail onward")
+	assertOwedRows(t, db, "1 mail", "2 mail dead", "3 mail onward")
 }
 
 // A delivery that a worker records during the withdrawal does not become a dead letter.
@@ -167,7 +167,7 @@ func TestWithdrawBesideAWorker(t *testing.T) {
 		t.Error(err)
 	}
 	<-ended
-	fixture.AssertOwedRows(t, db, "2 shop/mail dead")
+	assertOwedRows(t, db, "2 shop/mail dead")
 	if got := fixture.QueryValue[string](t, db, "SELECT string_agg(name, ' ') FROM events.outbox_subscriber WHERE erasures > 0"); got != "shop/mail" {
 		t.Errorf("%s must read the queued events again", got)
 	}

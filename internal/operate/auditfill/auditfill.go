@@ -1,4 +1,5 @@
-// Package auditfill implements `outbox audit backfill`, which copies earlier events to audit.events.
+// Package auditfill implements `outbox audit backfill`, which copies earlier events to
+// audit.events.
 package auditfill
 
 import (

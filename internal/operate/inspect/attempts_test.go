@@ -37,15 +37,15 @@ func TestAttemptsWhenTheHistoryDisagrees(t *testing.T) {
 		fixture.RegisterSubscribers(t, db, subscriber)
 		for _, c := range cases {
 			t.Run(subscriber+"/"+c.name, func(t *testing.T) {
-				fixture.Exec(t, db, "UPDATE events.outbox_subscriber SET retry_schedule = jsonb_build_object('attempts', $1::int)", c.limit)
+				db.Exec(t, "UPDATE events.outbox_subscriber SET retry_schedule = jsonb_build_object('attempts', $1::int)", c.limit)
 				id := fixture.QueryValue[int64](t, db, "SELECT events.publish('order', gen_random_uuid(), 'Placed')")
 				failure := fmt.Sprintf("%d, 'no', %s", c.retryCount, c.next)
 				if subscriber == "mail" { // The unnamed group's lone subscriber uses the event's row.
-					fixture.Exec(t, db, "UPDATE events.outbox SET (retry_count, last_error, next_retry_at) = ("+failure+") WHERE id = $1", id)
+					db.Exec(t, "UPDATE events.outbox SET (retry_count, last_error, next_retry_at) = ("+failure+") WHERE id = $1", id)
 				} else {
 					fixture.AddOwedFailure(t, db, subscriber, id, failure)
 				}
-				fixture.Exec(t, db, `INSERT INTO events.outbox_attempt
+				db.Exec(t, `INSERT INTO events.outbox_attempt
 					SELECT $1, $2, now() - n * interval '1 s', 1, 'no' FROM generate_series(1, $3) n`, id, subscriber, c.recorded)
 
 				d, err := inspect.Show(t.Context(), db.Pool, id)

@@ -89,7 +89,7 @@ func seedModel(t *testing.T, db *pgtest.DB) (m model) {
 		m = append(m, e)
 	}
 
-	fixture.Exec(t, db, sql)
+	db.Exec(t, sql)
 	for name, ids := range marked {
 		fixture.SetBits(t, db, name, "id = ANY ($2)", ids)
 	}

@@ -15,7 +15,7 @@ import (
 func TestFailuresAreFoundAsListed(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	fixture.Exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('Stock'), ('tax')")
+	db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('Stock'), ('tax')")
 
 	// Combine every state in events.outbox with every state in events.outbox_owed.
 	var aggregate byte
@@ -25,7 +25,7 @@ func TestFailuresAreFoundAsListed(t *testing.T) {
 			aggregate++
 			id := fixture.AddEvent(t, db, aggregate, rowState)
 			for subscriber, owedState := range map[string]string{"mail": mail, "Stock": fixture.OwedDead} {
-				fixture.Exec(t, db, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
+				db.Exec(t, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error, next_retry_at)
 					SELECT id, $2, aggregate_type, aggregate_id, false, `+owedState+` FROM events.outbox WHERE id = $1`, id, subscriber)
 			}
 		}

@@ -118,7 +118,7 @@ func TestSearchRefusesWithoutQuoting(t *testing.T) {
 func TestSearchAgreesWithList(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	fixture.Exec(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('stock')")
+	db.Exec(t, "INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('stock')")
 	for aggregate := range byte(4) {
 		for _, state := range []string{fixture.IsPublished, fixture.IsDead, fixture.IsPending, fixture.IsRetrying, fixture.IsPending, fixture.IsPublished + ", last_error = 'refused'"} {
 			fixture.AddEvent(t, db, aggregate, state)
@@ -127,9 +127,9 @@ func TestSearchAgreesWithList(t *testing.T) {
 			fixture.AddOwedRow(t, db, fixture.AddEvent(t, db, 10+aggregate, fixture.IsPending), "mail", why)
 		}
 	}
-	fixture.Exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+	db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
 		SELECT 'invoice', $1, 'Sent', '{}', now() - interval '2 hours' FROM generate_series(1, 2)`, uuid.UUID{1})
-	fixture.Exec(t, db, "UPDATE events.outbox SET payload = jsonb_build_object('odd', id % 2)")
+	db.Exec(t, "UPDATE events.outbox SET payload = jsonb_build_object('odd', id % 2)")
 	shared := uuid.NullUUID{UUID: uuid.UUID{1}, Valid: true}
 	if got := searchToEnd(t, db, inspect.Filter{AggregateID: shared}, byData("odd=1")); !slices.Equal(got, []int64{11, 13, 15, 37}) {
 		t.Errorf("an id that two types of aggregates have: %v", got)
@@ -172,7 +172,7 @@ func TestSearchAgreesWithList(t *testing.T) {
 func TestSearchSteps(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	fixture.Exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
+	db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, occurred_at)
 		SELECT 'order', gen_random_uuid(), 'Placed', jsonb_build_object('n', i % 3, 'text', repeat('x', 300000)), to_timestamp(i)
 		FROM generate_series(1, 7) i`)
 	for _, tt := range []struct {
@@ -218,7 +218,7 @@ func FuzzSearchCondition(f *testing.F) {
 	f.Add(strings.Repeat("a.", 1000)+"a", "1")
 	db := pgtest.Database(f)
 	f.Fuzz(func(t *testing.T, name, text string) {
-		fixture.Exec(t, db, "DELETE FROM events.outbox")
+		db.Exec(t, "DELETE FROM events.outbox")
 		addPayload(t, db, "{}")
 		plain := byData(name + "=" + text)
 		if plain.Validate() == nil && searchToEnd(t, db, inspect.Filter{}, plain) != nil {

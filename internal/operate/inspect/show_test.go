@@ -44,7 +44,7 @@ func TestShow(t *testing.T) {
 		t.Errorf("an unknown id: %v", err)
 	}
 
-	fixture.Exec(t, db, "UPDATE events.outbox SET occurred_at = '-infinity' WHERE id = $1", id)
+	db.Exec(t, "UPDATE events.outbox SET occurred_at = '-infinity' WHERE id = $1", id)
 	if d, err := inspect.Show(t.Context(), db.Pool, id); err != nil || !d.OccurredAt.IsZero() {
 		t.Errorf("occurred at -infinity: %+v, %v", d, err)
 	}

@@ -46,16 +46,16 @@ func TestStatusKnowsWhetherTheLatestAttemptCounted(t *testing.T) {
 				failure := fmt.Sprintf("%d, '%s', now() + interval '1 h'", tt.retryCount, tt.lastError)
 				id := fixture.AddEvent(t, db, 1, fixture.IsPending)
 				if subscriber == "mail" {
-					fixture.Exec(t, db, "UPDATE events.outbox SET (retry_count, last_error, next_retry_at) = ("+failure+")")
+					db.Exec(t, "UPDATE events.outbox SET (retry_count, last_error, next_retry_at) = ("+failure+")")
 				} else {
 					fixture.AddOwedFailure(t, db, subscriber, id, failure)
 				}
 				const record = `INSERT INTO events.outbox_attempt (outbox_id, subscriber, ended_at, took_us, error, free)
 					VALUES ($1, $2, clock_timestamp(), 1, $3, $4)`
 				for _, a := range tt.history {
-					fixture.Exec(t, db, record, id, subscriber, a.error, a.free)
+					db.Exec(t, record, id, subscriber, a.error, a.free)
 				}
-				fixture.Exec(t, db, record, id, "other/subscriber", "its own error", false)
+				db.Exec(t, record, id, "other/subscriber", "its own error", false)
 
 				problems := fixture.ReadOverview(t, db).Problems
 				for _, p := range problems {

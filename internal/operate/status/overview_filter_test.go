@@ -19,10 +19,10 @@ func addFailure(t *testing.T, db *pgtest.DB, subscriber, eventType, lastError, n
 	id := fixture.QueryValue[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		VALUES ('order', gen_random_uuid(), $1, '{}') RETURNING id`, eventType)
 	if subscriber == "" {
-		fixture.Exec(t, db, "UPDATE events.outbox SET retry_count = 1, last_error = $2, next_retry_at = $3::text::timestamptz WHERE id = $1", id, lastError, nextRetry)
+		db.Exec(t, "UPDATE events.outbox SET retry_count = 1, last_error = $2, next_retry_at = $3::text::timestamptz WHERE id = $1", id, lastError, nextRetry)
 	} else {
 		fixture.AddOwedRow(t, db, id, subscriber, fixture.OwedDead)
-		fixture.Exec(t, db, "UPDATE events.outbox_owed SET last_error = $2, next_retry_at = $3::text::timestamptz WHERE outbox_id = $1", id, lastError, nextRetry)
+		db.Exec(t, "UPDATE events.outbox_owed SET last_error = $2, next_retry_at = $3::text::timestamptz WHERE outbox_id = $1", id, lastError, nextRetry)
 	}
 	return states.Part{Event: id, Subscriber: subscriber}
 }
@@ -59,7 +59,7 @@ func TestProblemFilterFindsOnlyItsEvents(t *testing.T) {
 				fixture.AddSubscribers(t, db, "crm")
 			}
 			for _, tt := range tests {
-				fixture.Exec(t, db, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
+				db.Exec(t, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox")
 				want := []states.Part{
 					addFailure(t, db, subscriber, "Paid", tt.first, "tomorrow"),
 					addFailure(t, db, subscriber, "Paid", tt.second, "tomorrow"),
@@ -100,12 +100,12 @@ func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
 	for _, names := range [][]string{{"analytics"}, {"analytics", "crm", "mail", "ship/label"}} {
 		db := pgtest.Database(t)
 		fixture.AddSubscribers(t, db, names...)
-		fixture.Exec(t, db, "UPDATE events.outbox_subscriber SET patterns = '{License%}' WHERE name = 'analytics'")
+		db.Exec(t, "UPDATE events.outbox_subscriber SET patterns = '{License%}' WHERE name = 'analytics'")
 		for _, eventType := range []string{"Paid", "Paid", "LicenseIssued"} {
 			addFailure(t, db, "", eventType, "declined", "infinity")
 			addFailure(t, db, "", eventType, "timeout", "tomorrow")
 		}
-		fixture.Exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+		db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			SELECT aggregate_type, aggregate_id, event_type, payload FROM events.outbox`)
 		if slices.Contains(names, "crm") {
 			fixture.SetBits(t, db, "crm", "id <= 2")

@@ -22,7 +22,7 @@ import (
 // addEvents inserts n events, spread over 40 aggregates. publishedAt is an SQL expression.
 func addEvents(t *testing.T, db *pgtest.DB, n int, publishedAt string) {
 	t.Helper()
-	fixture.Exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+	db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		SELECT 'order', lpad(to_hex(i % 40), 32, '0')::uuid, 'Placed', '{}', `+publishedAt+` FROM generate_series(1, $1) i`, n)
 }
 
@@ -107,7 +107,7 @@ func TestStoppages(t *testing.T) {
 			fixture.AddSubscribers(t, db, strings.Fields("bill/invoice "+tt.other)...)
 			addEvents(t, db, 10, "NULL")
 			fixture.SetBits(t, db, "bill/invoice", "true")
-			fixture.Exec(t, db, tt.sql)
+			db.Exec(t, tt.sql)
 			fakeWorker(t, db, 1, 1, pgnames.Partitions-tt.partitions)
 			if tt.standby != 0 {
 				fakeWorker(t, db, 1, tt.standby, 0)
@@ -142,12 +142,12 @@ func TestAwayHoldsUpAll(t *testing.T) {
 	addEvents(t, db, 300, "NULL")
 	fixture.SetBits(t, db, "a", "true")
 	fixture.SetBits(t, db, "b", "id <= 23")
-	fixture.Exec(t, db, "INSERT INTO events.outbox_owed SELECT id, 'b', aggregate_type, aggregate_id, false, 0, 'refused' FROM events.outbox WHERE id <= 23")
+	db.Exec(t, "INSERT INTO events.outbox_owed SELECT id, 'b', aggregate_type, aggregate_id, false, 0, 'refused' FROM events.outbox WHERE id <= 23")
 	away, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"b": {Since: time.Now()}}})
 	other, _ := json.Marshal(history.Minute{Away: map[string]history.Away{"ship/label": {Since: time.Now()}}})
 	// Repeat the check, because the minute can change between the insert and the read.
 	fixture.WaitUntil(t, "b is reported as unavailable", func() bool {
-		fixture.Exec(t, db, `INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()) - interval '1 min', gen_random_uuid(), $1),
+		db.Exec(t, `INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()) - interval '1 min', gen_random_uuid(), $1),
 			(date_trunc('minute', now()), gen_random_uuid(), $2)`, string(away), string(other))
 		p := fixture.ReadOverview(t, db).Problems
 		return len(p) == 1 && p[0].Kind == status.ProblemAway && p[0].Holds == 300 && strings.HasPrefix(p[0].Text, "Its circuit breaker has been open")
@@ -161,7 +161,7 @@ func TestFormerSubscriber(t *testing.T) {
 	db := pgtest.Database(t)
 	fixture.AddSubscribers(t, db, "new", "old")
 	addEvents(t, db, 5000, "now() - interval '1 h'")
-	fixture.Exec(t, db, "UPDATE events.outbox_subscriber SET missing_since = now(), since = now() WHERE name = 'old'")
+	db.Exec(t, "UPDATE events.outbox_subscriber SET missing_since = now(), since = now() WHERE name = 'old'")
 	dead := fixture.AddEvent(t, db, 1, fixture.IsDead)
 	published := fixture.AddEvent(t, db, 1, fixture.IsPublished)
 
@@ -193,7 +193,7 @@ func TestBesideALongBacklog(t *testing.T) {
 	fixture.AddSubscribers(t, db, "bill/invoice", "ship/label")
 	addEvents(t, db, events, "NULL")
 	fixture.SetBits(t, db, "bill/invoice", "id <> 55040")
-	fixture.Exec(t, db, "INSERT INTO events.outbox_owed SELECT id, 'bill/invoice', aggregate_type, aggregate_id, false, "+fixture.OwedRetrying+" FROM events.outbox WHERE id = 55000")
+	db.Exec(t, "INSERT INTO events.outbox_owed SELECT id, 'bill/invoice', aggregate_type, aggregate_id, false, "+fixture.OwedRetrying+" FROM events.outbox WHERE id = 55000")
 
 	err := pgx.BeginFunc(t.Context(), db.Connect(t), func(tx pgx.Tx) error {
 		o, err := status.Look(t.Context(), tx)

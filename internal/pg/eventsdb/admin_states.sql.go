@@ -268,8 +268,8 @@ type KnownSubscribersRow struct {
 	Onward       bool
 }
 
-// Reads the facts from which internal/operate/states derives which subscribers have not yet received
-// an event. Run TuneLookups first.
+// Reads the facts from which internal/operate/states derives which subscribers have not yet
+// received an event. Run TuneLookups first.
 //
 // db/queries/README.md explains the terms and the planner hints.
 // Returns the registered subscribers, and any other names that appear in owed rows.
