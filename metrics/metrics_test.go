@@ -260,9 +260,14 @@ func TestSubscribers(t *testing.T) {
 	if got[`outbox_subscriber_oldest_age_seconds{subscriber="billing"}`] <= 0 {
 		t.Errorf("no age: %v", got)
 	}
-	if _, there := got[`outbox_subscriber_behind_aggregates{subscriber="shipping"}`]; there {
-		t.Errorf("shipping is behind: %v", got)
-	}
+	// A failure is written at once, and a success with the next batch.
+	pgtest.Eventually(t, func() error {
+		got := scrape(t, m)
+		if _, there := got[`outbox_subscriber_behind_aggregates{subscriber="shipping"}`]; there {
+			return fmt.Errorf("shipping is behind: %v", got)
+		}
+		return nil
+	})
 }
 
 // TestTypes checks the limit on label cardinality when a publisher invents event types.
