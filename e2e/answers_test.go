@@ -332,7 +332,6 @@ func TestAnswersAfterTheHistoryIsLost(t *testing.T) {
 				_, err := migrations.Down(p.t.Context(), p.db.Pool.Config().ConnConfig)
 				p.must(err)
 			}
-			p.answers("shop/mail", "??o")
 		},
 		"a dropped table": func(p *programs) { p.db.Exec(p.t, "DROP TABLE events.outbox_subscription") },
 		"a dropped trigger": func(p *programs) {

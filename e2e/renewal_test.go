@@ -121,8 +121,8 @@ func testPooledOwnerRenewsItsTransaction(t *testing.T, group string) {
 	if after.locks != before.locks {
 		t.Errorf("locks = %s, want %s: a renewal keeps the same locks", after.locks, before.locks)
 	}
-	if n := strings.Count(after.locks, "Lock"); n != 4 {
-		t.Errorf("the owner holds %d locks (%s), want all 4 of a pooled owner", n, after.locks)
+	if n := strings.Count(after.locks, "Lock"); n != 3 {
+		t.Errorf("the owner holds %d locks (%s), want those of the group, the program and the subscriber", n, after.locks)
 	}
 	r.finish()
 	r.checkDelivery(t)

@@ -45,6 +45,8 @@ func TestGroupRenameAndForget(t *testing.T) {
 		do("migrate down").succeeds(t)
 	}
 	do("migrate down").fails(t, cli.ExitFailure, "would lose the progress of these groups: billing")
+	do("group forget billing").fails(t, cli.ExitFailure, "outbox migrate up")
+	do("migrate up").succeeds(t)
 	do("group forget billing").fails(t, cli.ExitFailure, "group billing has not received 2 events", "--yes")
 	do("subscriber forget billing/out").fails(t, cli.ExitFailure, "billing/out has not received 2 events", "--yes")
 	do("group forget billing --yes").succeeds(t)

@@ -342,7 +342,7 @@ WHERE w.outbox_id = delivery.id
 -- name: ReceiversOf :many
 -- Returns the subscribers to which each given event can be resent: those that want its type and are
 -- done with it. It considers the given subscriber or, if that is empty, all that are not missing,
--- and whose types are known.
+-- apart from the service's own poller.
 -- rule:pending
 -- Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 SELECT o.id, s.name
@@ -353,7 +353,7 @@ WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     AND (o.published_at < s.since OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
     AND CASE
         WHEN sqlc.arg(subscriber)::text <> '' THEN s.name = sqlc.arg(subscriber)::text
-        ELSE s.missing_since IS NULL AND s.types IS NOT NULL
+        ELSE s.missing_since IS NULL AND NOT (s.name = 'own-poller' AND s.types IS NULL)
     END
     AND NOT EXISTS (
         SELECT FROM events.outbox_owed w

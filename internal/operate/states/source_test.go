@@ -145,7 +145,6 @@ func TestSources(t *testing.T) {
 	} {
 		t.Run(tc.rule, func(t *testing.T) { checkCandidates(t, tc.given.load(t, db.Pool), tc.filter, tc.want) })
 	}
-
 }
 
 // Sources list the ids of at most Limit retries or replayed events. The others must still be found.

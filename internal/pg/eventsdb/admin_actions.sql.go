@@ -805,7 +805,7 @@ WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
     AND (o.published_at < s.since OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
     AND CASE
         WHEN $2::text <> '' THEN s.name = $2::text
-        ELSE s.missing_since IS NULL AND s.types IS NOT NULL
+        ELSE s.missing_since IS NULL AND NOT (s.name = 'own-poller' AND s.types IS NULL)
     END
     AND NOT EXISTS (
         SELECT FROM events.outbox_owed w
@@ -827,7 +827,7 @@ type ReceiversOfRow struct {
 
 // Returns the subscribers to which each given event can be resent: those that want its type and are
 // done with it. It considers the given subscriber or, if that is empty, all that are not missing,
-// and whose types are known.
+// apart from the service's own poller.
 // rule:pending
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
 func (q *Queries) ReceiversOf(ctx context.Context, arg ReceiversOfParams) ([]ReceiversOfRow, error) {
