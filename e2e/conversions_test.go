@@ -100,6 +100,21 @@ func TestConversions(t *testing.T) {
 	}
 }
 
+// A worker of the last release has converted the deliveries that concern it. A missing subscriber
+// of the unnamed group would keep a named group from setting published_at.
+func TestDeliveriesStayBesideLaterWorkers(t *testing.T) {
+	t.Parallel()
+	for _, group := range []string{"", "shop"} {
+		r := release{t, pgtest.Database(t)}
+		stop := r.deploy(group, "crm=Paid")
+		stop()
+		r.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, last_error, next_retry_at)
+			VALUES ('order', gen_random_uuid(), 'Booked', '{}', 10, 'ledger: refused', 'infinity');
+			INSERT INTO events.outbox_delivery VALUES (1, 'mail', false), (1, 'ledger', true)`)
+		r.repeatLastMigration()
+	}
+}
+
 // repeatLastMigration checks that a rollback of the schema and a second upgrade change no row.
 func (r release) repeatLastMigration() {
 	const rows = "SELECT * FROM stored_rows() WHERE relation <> 'events.outbox_migrations'"

@@ -26,9 +26,9 @@ $$;
 -- +goose StatementBegin
 DO $$
 BEGIN
-    -- A worker that records its types has done this conversion itself.
+    -- A worker that records its types has converted all that concerns it.
     IF NOT EXISTS (SELECT FROM events.outbox_delivery)
-       OR EXISTS (SELECT FROM events.outbox_subscriber WHERE group_name = '' AND types IS NOT NULL)
+       OR EXISTS (SELECT FROM events.outbox_subscriber WHERE types IS NOT NULL)
     THEN
         RETURN;
     END IF;
