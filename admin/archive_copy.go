@@ -15,8 +15,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// CopyFunc saves events before [Discard] or [Archive] deletes them. [CopyTable] and [CopyLines]
-// are ready-made implementations.
+// CopyFunc saves events before [Discard] or [Archive] deletes them. [CopyTable], a [File] and
+// [CopyLines] are ready-made implementations.
 //
 // It runs inside the deleting transaction tx, while the events are locked. If it returns an error,
 // the batch is not deleted. Writes through tx are committed together with the deletion. Copies
@@ -29,11 +29,25 @@ type CopyFunc func(ctx context.Context, tx pgx.Tx, ids []int64) error
 
 // CopyLines returns a [CopyFunc] that writes each event to w as one line of JSON. A line
 // contains every column of the event's row, and its rows in events.outbox_owed. Times are in UTC.
+//
+// It does not sync w. For a file, use [OpenFile].
 func CopyLines(w io.Writer) CopyFunc {
 	return func(ctx context.Context, tx pgx.Tx, ids []int64) error {
 		return archivefile.WriteLines(ctx, w, tx, ids)
 	}
 }
+
+// File appends copies of events to a file, in the format of [CopyLines], and with gzip if its name
+// ends in .gz. Pass its method Copy to [Archive] or [Discard], and call Close afterwards.
+//
+// Each batch is synced to disk before its events are deleted. If a write fails, the incomplete
+// batch is truncated. If the process is killed, the next run moves the incomplete batch to a second
+// file, PATH.torn.
+type File = archivefile.File
+
+// OpenFile opens or creates a file for copies of events. It returns an error if the file contains
+// anything else, is damaged, or is in use by another process.
+func OpenFile(path string) (*File, error) { return archivefile.Open(path) }
 
 // Discarded names the table that the schema provides for discarded events. Pass it to [CopyTable].
 var Discarded = pgx.Identifier{"events", "outbox_discarded"}

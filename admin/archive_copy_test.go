@@ -27,7 +27,7 @@ import (
 // discardToFile opens the file at path, discards the given dead letters into it, and closes it.
 func discardToFile(t *testing.T, db *pgtest.DB, path string, ids ...int64) error {
 	t.Helper()
-	file, err := archivefile.Open(path)
+	file, err := admin.OpenFile(path)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func TestFile(t *testing.T) {
 					if err := os.WriteFile(path, twoBatches[:n], 0o600); err != nil {
 						t.Fatal(err)
 					}
-					file, err := archivefile.Open(path)
+					file, err := admin.OpenFile(path)
 					if err != nil {
 						t.Fatalf("OpenFile of the first %d bytes returned %v, want no error: a crash can cut the file anywhere", n, err)
 					}
@@ -163,7 +163,7 @@ func TestFile(t *testing.T) {
 			t.Run("a batch that fails leaves nothing behind", func(t *testing.T) {
 				before := idsInFile(t, path)
 				ids := addDead(60) // More events than one query reads.
-				file, err := archivefile.Open(path)
+				file, err := admin.OpenFile(path)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -188,14 +188,14 @@ func TestFile(t *testing.T) {
 			})
 
 			t.Run("allows only one writer", func(t *testing.T) {
-				file, err := archivefile.Open(path)
+				file, err := admin.OpenFile(path)
 				if err != nil {
 					t.Fatal(err)
 				}
 				if err := archivefile.Check(path); err != nil {
 					t.Errorf("CheckFile of an open file returned %v, want no error: it is not a writer", err)
 				}
-				_, err = archivefile.Open(path)
+				_, err = admin.OpenFile(path)
 				if want := "another process is writing events to it"; !strings.Contains(fmt.Sprint(err), want) {
 					t.Errorf("the second OpenFile returned %v, want an error with %q", err, want)
 				}
@@ -214,7 +214,7 @@ func TestFile(t *testing.T) {
 			"removed.ndjson": os.Remove,
 		} {
 			path := filepath.Join(t.TempDir(), name)
-			file, err := archivefile.Open(path)
+			file, err := admin.OpenFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -258,7 +258,7 @@ func TestFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		for path, want := range map[string]bool{created: false, existing: true} {
-			file, err := archivefile.Open(path)
+			file, err := admin.OpenFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -303,7 +303,7 @@ func TestFile(t *testing.T) {
 			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := archivefile.Open(path); err == nil {
+			if _, err := admin.OpenFile(path); err == nil {
 				t.Errorf("OpenFile accepts %s, want an error: it is not an intact file of events", name)
 			}
 			if err := archivefile.Check(path); err == nil {
@@ -318,7 +318,7 @@ func TestFile(t *testing.T) {
 			}
 		}
 		for _, path := range []string{t.TempDir(), os.DevNull, filepath.Join(t.TempDir(), "no", "such")} {
-			if _, err := archivefile.Open(path); err == nil {
+			if _, err := admin.OpenFile(path); err == nil {
 				t.Errorf("OpenFile accepts %s, want an error: no regular file can be written there", path)
 			}
 			if err := archivefile.Check(path); err == nil {

@@ -38,12 +38,12 @@ const (
 	InWithdrawal = states.InWithdrawal
 )
 
-// Part identifies one delivery. [Retry] and [Discard] act on parts, because an
-// event can fail for one subscriber and succeed for the others. It has two fields:
+// Part identifies one delivery. [Retry] and [Discard] act on parts, because an event can fail for
+// one subscriber and succeed for the others. Get them from [Find] or [Choose]. It has two fields:
 //
 //   - Event (int64) is the id of the event.
-//   - Subscriber (string) is the name of the subscriber. It is empty if the part stands for the
-//     whole event, or if the event's type has no subscriber.
+//   - Subscriber (string) is the name of the subscriber. It is empty if the failure is stored in
+//     the event's own row, or if the event's type has no subscriber.
 type Part = states.Part
 
 // Filter selects events. An event must match every field that is set. The zero value selects all
@@ -54,7 +54,8 @@ type Part = states.Part
 //   - AggregateID (uuid.NullUUID) selects the events of one aggregate. Without AggregateType, it
 //     matches aggregates of any type.
 //   - EventType (string) selects the events of one type, such as "OrderPaid".
-//   - Subscriber (string) selects the events that this subscriber has not received.
+//   - Subscriber (string) selects the events that this subscriber has not received. In a named
+//     group, the name is "group/name".
 //   - ErrorContains (string) selects the events whose last error contains this text, ignoring case.
 //   - OlderThan and NewerThan (time.Duration) select the events that occurred more, or less, than
 //     this long ago.
@@ -73,6 +74,13 @@ type Filter = inspect.Filter
 // transaction.
 func Find(ctx context.Context, db DB, f Filter) ([]Part, error) {
 	return inspect.Find(ctx, db, f)
+}
+
+// Choose returns the deliveries of the given events that are in state, usually [Dead] or
+// [Retrying]. If subscriber is not empty, it returns only that subscriber's deliveries. It returns
+// an error and no parts if any of the events has no such delivery.
+func Choose(ctx context.Context, db DB, ids []int64, state State, subscriber string) ([]Part, error) {
+	return inspect.Choose(ctx, db, ids, state, subscriber)
 }
 
 // Order is the caller's input to the audit record of an action. The zero value is valid. It has two

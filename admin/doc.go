@@ -19,9 +19,9 @@
 //
 // # Retry and discard
 //
-// First select deliveries with [Find], and then act on them:
+// First select deliveries with [Find], or by event id with [Choose], and then act on them:
 //
-//	parts, err := admin.Find(ctx, pool, admin.Filter{State: admin.Dead, Subscriber: "mail"})
+//	parts, err := admin.Find(ctx, pool, admin.Filter{State: admin.Dead, Subscriber: "shop/mail"})
 //	if err != nil {
 //		return err
 //	}
@@ -34,7 +34,7 @@
 // # Retention
 //
 // [Archive] deletes published events after a retention period. A [CopyFunc] can save them first: to
-// a table with [CopyTable], or to any writer with [CopyLines]. [Erase] deletes all data of one
+// a table with [CopyTable], or to a file with [OpenFile]. [Erase] deletes all data of one
 // aggregate, including its copies in the database.
 //
 // # The backlog

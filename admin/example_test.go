@@ -33,13 +33,13 @@ func ExampleRetry() {
 	// retried: 1
 }
 
-// Discard the dead letters of one subscriber, and keep copies in events.outbox_discarded.
+// Discard one subscriber's dead letter, and keep a copy in events.outbox_discarded.
 func ExampleDiscard() {
 	ctx := context.Background()
 	pool, cleanup := exampleOutbox()
 	defer cleanup()
 
-	parts, err := admin.Find(ctx, pool, admin.Filter{State: admin.Dead, Subscriber: "mail"})
+	parts, err := admin.Choose(ctx, pool, []int64{2}, admin.Dead, "mail")
 	if err != nil {
 		log.Fatal(err)
 	}

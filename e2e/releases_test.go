@@ -20,7 +20,6 @@ import (
 	"github.com/outbox/outbox/inbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/operate/actions"
-	"github.com/outbox/outbox/internal/operate/archivefile"
 	"github.com/outbox/outbox/migrations"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -248,7 +247,7 @@ func (r release) continueArchive(original string) {
 	r.must(err)
 	path := filepath.Join(r.TempDir(), filepath.Base(original))
 	r.must(os.WriteFile(path, before, 0o600))
-	file, err := archivefile.Open(path)
+	file, err := admin.OpenFile(path)
 	r.must(err)
 	r.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		VALUES ('order', gen_random_uuid(), 'Appended', '{}', now() - interval '1 day')`)

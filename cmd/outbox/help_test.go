@@ -27,7 +27,7 @@ func TestHelpBeginsWithASummary(t *testing.T) {
 	everyCommand(t, func(cmd *cobra.Command) {
 		summary, _, _ := strings.Cut(helpText(cmd, 80), "\n\n")
 		verb, _, _ := strings.Cut(summary, " ")
-		if slices.Contains([]string{"", "A", "An", "The", "If", "Deprecated:"}, verb) {
+		if slices.Contains([]string{"", "A", "An", "The", "If"}, verb) {
 			t.Errorf("%s does not begin with what it does:\n%s", cmd.CommandPath(), summary)
 		}
 		if !strings.HasSuffix(summary, ".") || strings.Count(summary, "\n") >= 4 {
