@@ -218,6 +218,7 @@ func (f *File) Close() error {
 	if f.created && seekErr == nil && size == 0 && f.checkNotMoved() == nil {
 		err = os.Remove(f.file.Name())
 	}
+	unlockFile(f.file)
 	closeErr := f.file.Close()
 	if err != nil && runtime.GOOS == "windows" { // It removes no file that is open.
 		err = os.Remove(f.file.Name())
