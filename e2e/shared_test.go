@@ -233,12 +233,7 @@ func TestHangingEventHoldsUpOnlyItsAggregate(t *testing.T) {
 				w := l.start(l.handler(driver))
 				l.await(fmt.Sprintf("SELECT count(*) = 90 FROM booked WHERE event %% 10 <> %d", culprit%10))
 				// If the hanging transaction has no other aggregate, the rest ends before its timeout.
-				pgtest.Eventually(t, func() error {
-					if !strings.Contains(w.log.String(), "sharing_off") {
-						return errors.New("the hanging transaction has not timed out")
-					}
-					return nil
-				})
+				w.waitForLog("sharing_off")
 				b.release()
 				_ = holder.Close(t.Context())
 				l.awaitDone()
