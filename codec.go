@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/outbox/outbox/internal/lib/eventdata"
 	"github.com/outbox/outbox/internal/lib/jsontype"
 	"github.com/outbox/outbox/internal/lib/logging"
 	"github.com/outbox/outbox/internal/publish"
@@ -18,9 +19,10 @@ type Codec[T any] struct {
 	// publish with an [InvalidMessageError].
 	Marshal func(data T) ([]byte, error)
 	// Unmarshal returns a new T, and must not modify text. It should ignore unknown fields, so that
-	// publishers can add some. Its error fails the attempt with [ErrDecode], and is logged. [Typed]
-	// rejects data that has none of the fields of T, but a codec accepts such data unless Unmarshal
-	// returns an error.
+	// publishers can add some. Its error fails the attempt with [ErrDecode]. Only the error's type
+	// is logged, because its text can quote the data; [Definition.Decode] returns it for errors.As.
+	// [Typed] rejects data that has a renamed field, or none of the fields of T, but a codec accepts
+	// such data unless Unmarshal returns an error.
 	Unmarshal func(text []byte) (T, error)
 }
 
@@ -106,15 +108,15 @@ func (c *codec[T]) marshal(eventType string, data T) ([]byte, error) {
 	return text, jsontype.CheckValue(&logging.Default, eventType, reflect.ValueOf(data))
 }
 
-// typed is [Typed] with this codec.
+// typed is [Typed] with this codec, for the version whose type is T.
 func (c *codec[T]) typed(fn func(context.Context, *Event, T) error) Handler {
 	if c == nil {
-		return Typed(fn)
+		return eventdata.Versioned(fn)
 	}
 	return HandlerFunc(func(ctx context.Context, e *Event) error {
 		data, err := c.Unmarshal(e.Data)
 		if err != nil {
-			return fmt.Errorf("%w into %s (version %d): %w", ErrDecode, reflect.TypeFor[T](), e.Version, err)
+			return eventdata.CodecFailure(reflect.TypeFor[T](), e, err)
 		}
 		return fn(ctx, e, data)
 	})

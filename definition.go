@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -37,9 +36,9 @@ type Definition[T any] struct {
 // which convert older versions of the data (see [LiftFrom]). It then has the version that the last
 // lift produces.
 //
-// The name eventType must be unique in the outbox, across all aggregate types and services. A
-// subscriber gets every event of that name, whatever its aggregate type, so write "OrderCancelled"
-// instead of "Cancelled". A worker warns if two of its own definitions break this rule.
+// The name eventType must be unique in the outbox, across all aggregate types and services. So
+// write "OrderCancelled" instead of "Cancelled". An event of that name and of another aggregate type
+// fails with [ErrDecode], unless package inbox has received it.
 //
 // Define panics if a name is empty or invalid, or if the lifts do not form a chain of consecutive
 // versions that ends in T.
@@ -139,6 +138,7 @@ func (d *Definition[T]) Message(aggregate any, data T) Message {
 // and [Typed]. An event whose version the definition does not know fails with [ErrDecode].
 //
 // Subscribe returns an error if T, or the type that a lift takes, can never be decoded from JSON.
+// It also does if w has a definition of the same event type for another aggregate type.
 func (d *Definition[T]) Subscribe(w *Worker, subscriber string, fn func(ctx context.Context, e *Event, data T) error, opts ...SubscribeOption) error {
 	return d.subscribe(w, subscriber, d.typed(fn), opts)
 }
@@ -182,26 +182,31 @@ func (d *Definition[T]) typed(fn func(context.Context, *Event, T) error) Handler
 // subscribe registers h behind the lifts. That wrapper hides the type of h from the worker, so the
 // options that depend on the type are added here.
 func (d *Definition[T]) subscribe(w *Worker, subscriber string, h Handler, opts []SubscribeOption) error {
+	w.definitionsMu.Lock()
+	defer w.definitionsMu.Unlock()
+	if known, ok := w.aggregateTypes[d.eventType]; ok && known != d.aggregateType {
+		return w.refuse(fmt.Errorf("subscribe %q to %q: it is defined for both the aggregate types %s and %s: give each its own event type",
+			subscriber, d.eventType, known, d.aggregateType))
+	}
+
 	if _, ok := h.(dispatch.SelfCompleting); ok {
 		opts = append([]SubscribeOption{Transactional()}, opts...)
 	}
 	opts = w.transactional.WithAdmission(subscriber, h, opts)
-	w.recordDefinition(d.eventType, d.aggregateType)
-	return w.Subscribe(d.eventType, subscriber, d.withLifts(h), opts...)
+	if err := w.Subscribe(d.eventType, subscriber, d.withLifts(h), opts...); err != nil {
+		return err
+	}
+	w.aggregateTypes[d.eventType] = d.aggregateType
+	return nil
 }
 
-// recordDefinition warns if the worker has a definition of eventType for another aggregate type.
-func (w *Worker) recordDefinition(eventType, aggregateType string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	known := w.aggregateTypes[eventType]
-	if slices.Contains(known, aggregateType) {
-		return
+// checkAggregateType returns an error if e only shares its name with the definition's events.
+func (d *Definition[T]) checkAggregateType(e *Event) error {
+	// A received event has the sender's source as its aggregate type, unless the sender names one.
+	// An event that a test builds for Decode may have none.
+	if e.AggregateType == d.aggregateType || e.AggregateType == "" || e.Metadata.Source != "" {
+		return nil
 	}
-	known = append(known, aggregateType)
-	w.aggregateTypes[eventType] = known
-	if len(known) > 1 {
-		w.cfg.Log.Warn().Str("event_type", eventType).Strs("aggregate_types", known).
-			Msg("event_type_ambiguous: each subscriber of this type gets the events of all these aggregate types; give each definition its own event type")
-	}
+	return fmt.Errorf("%w: %s has the aggregate type %s, but is defined for %s: correct one of them, or give each its own event type",
+		ErrDecode, e.Type, e.AggregateType, d.aggregateType)
 }

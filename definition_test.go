@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,7 +14,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
-	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
@@ -134,7 +134,7 @@ func TestDefinitionOfAnotherVersion(t *testing.T) {
 	t.Parallel()
 	handler := later3.withLifts(HandlerFunc(func(context.Context, *Event) error { return nil }))
 	for version, says := range map[int]string{0: "has version 0", 1: "this program supports only versions 2 to 3", 2: "", 3: "", 4: "has version 4"} {
-		err := handler.Handle(t.Context(), &Event{Type: "OrderPlaced", Version: version, Data: []byte(`{"Amount": "1", "Net": "1"}`)})
+		err := handler.Handle(t.Context(), &Event{Type: "OrderPlaced", Version: version, Data: []byte(`{"Amount": "1", "Net": "1", "Currency": "EUR"}`)})
 		if says == "" && err != nil || says != "" && (!errors.Is(err, ErrDecode) || !strings.Contains(err.Error(), says)) {
 			t.Errorf("version %d: %v", version, err)
 		}
@@ -178,26 +178,60 @@ func TestDefinitionMessage(t *testing.T) {
 	}
 }
 
-func TestDefinitionsWithOneEventType(t *testing.T) {
+func TestSubscribeRefusesTwoAggregateTypesForOneEventType(t *testing.T) {
 	t.Parallel()
-	for definitions, want := range map[string]int{
-		"Cancelled/order Cancelled/order":                               0,
-		"Cancelled/order Paid/plan":                                     0,
-		"Cancelled/order Cancelled/plan":                                1,
-		"Cancelled/order Cancelled/plan Cancelled/order Cancelled/plan": 1,
-		"Cancelled/order Paid/order Cancelled/plan Paid/plan":           2,
+	// A definition that is marked ! must be refused. One that is marked ? has no subscriber name.
+	for _, definitions := range []string{
+		"Cancelled/order Cancelled/order",
+		"Cancelled/order Paid/plan",
+		"Cancelled/order !Cancelled/plan Cancelled/order !Cancelled/plan",
+		"Cancelled/order Paid/order !Cancelled/plan !Paid/plan",
+		"?Cancelled/plan Cancelled/order",
 	} {
 		t.Run(definitions, func(t *testing.T) {
-			var log strings.Builder
-			w, err := NewWorker(Config{DatabaseURL: "postgres://localhost/shop", Group: "shop", Log: zerolog.New(&log)})
+			w, err := NewWorker(Config{DatabaseURL: "postgres://localhost/shop", Group: "shop"})
 			expect.NoError(t, err)
 			for i, names := range strings.Fields(definitions) {
-				eventType, aggregateType, _ := strings.Cut(names, "/")
-				d := Define[total1](eventType, aggregateType)
-				expect.NoError(t, d.Subscribe(w, fmt.Sprint(i), func(context.Context, *Event, total1) error { return nil }))
+				eventType, aggregateType, _ := strings.Cut(strings.TrimLeft(names, "!?"), "/")
+				subscriber := fmt.Sprint(i)
+				if names[0] == '?' {
+					subscriber = ""
+				}
+				err := Define[total1](eventType, aggregateType).
+					SubscribeTx(w, subscriber, &pgx.Conn{}, func(context.Context, pgx.Tx, *Event, total1) error { return nil })
+				switch names[0] {
+				case '?':
+				case '!':
+					const want = "defined for both the aggregate types order and plan"
+					expect.Equal(t, "names both types", strings.Contains(fmt.Sprint(err), want), true)
+					expect.Equal(t, "handlers of the refused subscriber", w.transactional.Handlers(subscriber), 0)
+					expect.Equal(t, "is kept for Run", slices.Contains(w.subscribeErrs, err), true)
+				default:
+					expect.NoError(t, err)
+				}
 			}
-			expect.Equal(t, "warnings", strings.Count(log.String(), "event_type_ambiguous"), want)
-			expect.Equal(t, "lines with both names", strings.Count(log.String(), `"aggregate_types":["order","plan"]`), want)
 		})
+	}
+}
+
+func TestDefinitionFailsAnotherAggregateType(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		aggregateType, source string
+		fails                 bool
+	}{
+		"its own":                 {"order", "", false},
+		"another":                 {"plan", "", true},
+		"its own in another case": {"Order", "", true},
+		"received":                {"/billing", "/billing", false},
+	} {
+		for version, data := range map[int]string{1: `{"Cents": 1}`, 3: `{"Net": "1"}`} {
+			e := &Event{AggregateType: tt.aggregateType, Version: version, Data: []byte(data)}
+			e.Metadata.Source = tt.source
+			_, err := placed3.Decode(e)
+			if tt.fails != (err != nil) || tt.fails && !errors.Is(err, ErrDecode) {
+				t.Errorf("%s, version %d: error = %v, want ErrDecode: %t", name, version, err, tt.fails)
+			}
+		}
 	}
 }

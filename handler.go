@@ -103,8 +103,8 @@ type SubscribeOption = dispatch.SubscribeOption
 const AnyType = dispatch.AnyType
 
 // ErrDecode is wrapped by the error that a [Typed] handler returns if it cannot decode an event.
-// That error is logged and stored. It includes the error of encoding/json, which can quote the
-// rejected value.
+// That error is logged and stored. Its text names the field's path and type, but never a value. Use
+// errors.As to get the error of encoding/json, an unmarshaler or a codec, which can quote one.
 var ErrDecode = dispatch.ErrDecode
 
 // WithTimeout overrides [Config.HandlerTimeout] for one subscription. It does not affect other
@@ -231,8 +231,9 @@ func RetryAfter(d time.Duration, err error) error { return dispatch.RetryAfter(d
 // Typed returns a handler that decodes the event's JSON data into a T and calls fn.
 //
 // An event that cannot be decoded fails with [ErrDecode]. It is retried, because the next attempt
-// may reach a newer build. If T is a struct, data that has none of its fields fails too. See
-// [dispatch.Typed] for details, and [Definition.WithCodec] for protobuf messages.
+// may reach a newer build. If T holds a struct, an event also fails if a field looks renamed, if
+// the data has none of the fields, or if its version is 2 or later: use a [Definition] for those
+// versions. See [dispatch.Typed] for details, and [Definition.WithCodec] for protobuf messages.
 func Typed[T any](fn func(ctx context.Context, e *Event, data T) error) Handler {
 	return dispatch.Typed(fn)
 }

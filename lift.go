@@ -61,7 +61,7 @@ func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 }
 
 // withLifts returns a handler that lifts an event of any known version to the newest version, and
-// then calls h.
+// then calls h. It fails the events that d does not describe.
 func (d *Definition[T]) withLifts(h Handler) Handler {
 	newest := d.Version()
 	oldest := newest - len(d.lifts)
@@ -74,6 +74,9 @@ func (d *Definition[T]) withLifts(h Handler) Handler {
 		supported = fmt.Sprintf("versions %d to %d", oldest, newest)
 	}
 	byVersion := HandlerFunc(func(ctx context.Context, e *Event) error {
+		if err := d.checkAggregateType(e); err != nil {
+			return err
+		}
 		next := versions[max(1, e.Version)] // Version is 0 if the payload is not an envelope.
 		if next == nil {
 			return fmt.Errorf("%w: %s has version %d, but this program supports only %s", ErrDecode, e.Type, e.Version, supported)

@@ -1,12 +1,12 @@
 package dispatch
 
 import (
-	"encoding/json"
 	"sync"
 
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/eventdata"
 )
 
 // These limits bound the cost of [doubleEncodingWarner]. A publisher could use a new type for every
@@ -33,23 +33,8 @@ func (w *doubleEncodingWarner) check(e *event.Event, log *zerolog.Logger) {
 		w.checks = make(map[string]int)
 	}
 	w.checks[e.Type]++
-	if encodedTwice(e.Data) {
+	if eventdata.EncodedTwice(e.Data) {
 		w.checks[e.Type] = maxChecksPerType // never check this type again
 		withEventFields(log.Warn(), e).Msg("data_encoded_twice: subscribers get a string; publish the object instead of its JSON text")
 	}
-}
-
-// mayBeEncodedTwice is a pre-check that is cheap enough to run for every event.
-func mayBeEncodedTwice(data []byte) bool {
-	return len(data) > 1 && data[0] == '"' && (data[1] == '{' || data[1] == '[')
-}
-
-// encodedTwice reports whether data is a string that holds a JSON object or array.
-func encodedTwice(data []byte) bool {
-	if !mayBeEncodedTwice(data) {
-		return false
-	}
-	var text string
-	err := json.Unmarshal(data, &text)
-	return err == nil && json.Valid([]byte(text))
 }

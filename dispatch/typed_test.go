@@ -170,7 +170,7 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 		{"a struct that embeds itself: another event", `{"name": 0}`, accepts[Chain], never},
 		{"a hidden field", `{"Hidden": "", "-": ""}`, accepts[hides], never},
 		{"a field whose tag has no name", `{"Shown": ""}`, accepts[hides], always},
-		{"an inner object is not checked", `{"inner": {"name": "x"}}`, accepts[inners], always},
+		{"an inner object may have none", `{"inner": {"name": "x"}}`, accepts[inners], always},
 
 		{"a map", `{"name": "x"}`, accepts[map[string]string], always},
 		{"a slice", `[]`, accepts[[]amounts], always},
@@ -191,10 +191,10 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 		})
 	}
 
-	t.Run("the error lists the expected and the actual keys, without values", func(t *testing.T) {
+	t.Run("the error lists the expected keys, and only the misspelt one of the data", func(t *testing.T) {
 		t.Parallel()
 		_, err := accepts[amounts](t, `{"version": 1, "dtaa": {"amount": 4711}}`, 0)
-		want := "event data does not decode into dispatch_test.amounts (version 0): none of the expected fields (amount, currency) is present, only dtaa, version: " +
+		want := "event data does not decode into dispatch_test.amounts (version 0): none of the expected fields (amount, currency) is present: " +
 			`a misspelt envelope? "dtaa" instead of "data"`
 		if err.Error() != want {
 			t.Errorf("%v\nwant %s", err, want)
@@ -203,23 +203,6 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 		if want := "(version 1): none of the expected fields (amount, currency) is present"; !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("error = %v, want it to end with %q", err, want)
 		}
-	})
-	t.Run("the error truncates many or long keys", func(t *testing.T) {
-		t.Parallel()
-		many := map[string]int{strings.Repeat("é", 1000): 0}
-		for i := range 1000 {
-			many[fmt.Sprintf("é%d", i)] = 0
-		}
-		data, err := json.Marshal(many)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := accepts[amounts](t, string(data), 0); len(err.Error()) > 400 || !strings.HasSuffix(err.Error(), " and 991 more") {
-			t.Errorf("error = %v, want at most 400 bytes, with 10 of the 1,001 keys", err)
-		}
-		longest := strings.Repeat("é", 40)
-		_, err = accepts[amounts](t, `{"`+longest+`": 0, "`+longest+`x": 0}`, 0)
-		wantContains(t, "error for keys of 40 and 41 characters", err.Error(), "only "+longest+", "+longest+"…")
 	})
 }
 

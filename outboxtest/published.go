@@ -3,6 +3,7 @@ package outboxtest
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -88,10 +89,10 @@ func requirePublished[T any](t testing.TB, all []*outbox.Event, d *outbox.Defini
 	subject := fmt.Sprintf("%s of %s %v", d.Type(), d.AggregateType(), key)
 	var found int
 	var mismatches []string // one diff for each event of the aggregate that has different data
-	for _, e := range decode(t, all, d) {
-		if e.AggregateType != wanted.AggregateType || e.AggregateID != wanted.AggregateID {
-			continue
-		}
+	ofAggregate := slices.DeleteFunc(slices.Clone(all), func(e *outbox.Event) bool {
+		return e.AggregateType != wanted.AggregateType || e.AggregateID != wanted.AggregateID
+	})
+	for _, e := range decode(t, ofAggregate, d) {
 		// Encode the data again, so that an event of an older version is compared after lifting.
 		got := Event(t, d.Message(key, e.Data))
 		if diff := differences(got.Data, wanted.Data); diff == nil {

@@ -1,5 +1,5 @@
-// Package jsonscan splits a JSON object into its members without decoding them. Package event
-// imports it, so it needs only the standard library.
+// Package jsonscan splits a JSON object or array into its parts without decoding them. Package
+// event imports it, so it needs only the standard library.
 package jsonscan
 
 import (
@@ -37,6 +37,25 @@ func MembersAround(object, known []byte) iter.Seq2[[]byte, []byte] {
 				return
 			}
 			if !yield(unescapeName(name), value) {
+				return
+			}
+			if !s.consume(',') {
+				return
+			}
+		}
+	}
+}
+
+// Elements is [Members] for an array. It yields the index and the raw text of each element.
+func Elements(array []byte) iter.Seq2[int, []byte] {
+	return func(yield func(int, []byte) bool) {
+		s := scanner{text: array}
+		if !s.consume('[') {
+			return
+		}
+		for i := 0; ; i++ {
+			value := s.value()
+			if len(value) == 0 || !yield(i, value) {
 				return
 			}
 			if !s.consume(',') {

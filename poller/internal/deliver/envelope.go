@@ -1,11 +1,11 @@
 package deliver
 
 import (
-	"fmt"
 	"sync"
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/jsonscan"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -47,7 +47,6 @@ func (r *Runner) warnIfIgnored(row *queue.Row, e *event.Event) {
 const (
 	maxWarnedTypes  = 100
 	maxNamedMembers = 20
-	maxNameRunes    = 40
 )
 
 // member names a member of an envelope or of its metadata.
@@ -57,7 +56,7 @@ type member struct {
 }
 
 func (m member) String() string {
-	return fmt.Sprintf("%s%.*s", m.prefix, maxNameRunes, m.quoted[1:len(m.quoted)-1])
+	return m.prefix + sanitise.FieldName(string(m.quoted[1:len(m.quoted)-1]))
 }
 
 // ignoredMembers returns the members that [event.ParseEnvelope] has dropped from payload, except

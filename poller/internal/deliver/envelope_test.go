@@ -23,7 +23,6 @@ func ignoredIn(t *testing.T, payload []byte) []member {
 
 func TestIgnoredMembers(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("é", maxNameRunes)
 	for payload, want := range map[string]string{
 		`{"data": {"id": 1}, "version": 1}`:                              "[]",
 		`{"data": 1, "version": 1, "actor": null, "metadata": null}`:     "[]",
@@ -32,8 +31,8 @@ func TestIgnoredMembers(t *testing.T) {
 		`{"data": 1, "version": 1, "metadata": {"data_base64": false}}`:  "[]",
 		`{"data": 1, "version": 1, "metadata": "text"}`:                  "[metadata]",
 		`{"data": 1, "version": 1, "metadata": {"actor": 0, "b": null}}`: "[metadata.actor]",
-		`{"data": 1, "version": 1, "": 1, "a\"b": 2}`:                    `[ a"b]`,
-		`{"data": 1, "version": 1, "` + long + `more": 1}`:               "[" + long + "]",
+		`{"data": 1, "version": 1, "": 1, "a\"b": 2}`:                    "[* *]",
+		`{"data": 1, "version": 1, "metadata": {"jane@example.org": 1}}`: "[metadata.*]",
 	} {
 		if got := fmt.Sprint(ignoredIn(t, []byte(payload))); got != want {
 			t.Errorf("%s: got %s, want %s", payload, got, want)

@@ -1,0 +1,81 @@
+// Package eventdata decodes an event's data for a typed handler. It refuses the data that
+// encoding/json would misread in silence, and its errors name paths and types, but no values.
+package eventdata
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/jsontype"
+	"github.com/outbox/outbox/internal/lib/logging"
+)
+
+// ErrDecode is dispatch.ErrDecode.
+var ErrDecode = errors.New("event data does not decode")
+
+// Handler decodes an event's data into a T, and calls a function with it.
+type Handler[T any] struct {
+	fn    func(context.Context, *event.Event, T) error
+	check *jsontype.Check
+	shape *shape
+	// firstVersionOnly is true if an event of version 2 or later fails.
+	firstVersionOnly bool
+}
+
+// Unversioned returns the handler for a subscription that names no version. A struct describes one
+// version of the data, so if T holds one, the handler reads only version 1.
+func Unversioned[T any](fn func(context.Context, *event.Event, T) error) *Handler[T] {
+	h := Versioned(fn)
+	h.firstVersionOnly = holdsStruct(reflect.TypeFor[T]())
+	return h
+}
+
+// Versioned returns the handler for a caller that has chosen T by the event's version.
+func Versioned[T any](fn func(context.Context, *event.Event, T) error) *Handler[T] {
+	t := reflect.TypeFor[T]()
+	return &Handler[T]{fn: fn, check: jsontype.Decoding(t), shape: shapeOf(t)}
+}
+
+// DataChecks implements [jsontype.Checked].
+func (h *Handler[T]) DataChecks() []*jsontype.Check { return []*jsontype.Check{h.check} }
+
+// Handle implements dispatch.Handler.
+func (h *Handler[T]) Handle(ctx context.Context, e *event.Event) error {
+	// Subscribe has not seen the check if another handler wraps this one.
+	if h.check.Refusal != nil {
+		return h.check.Refusal
+	}
+	h.check.Warn(&logging.Default, e.Type)
+	if h.firstVersionOnly && e.Version > 1 {
+		return fmt.Errorf("%w: %s has version %d, but Typed reads %s only from version 1: "+
+			"subscribe through a definition with LiftFrom, or take a json.RawMessage and check Event.Version",
+			ErrDecode, e.Type, e.Version, reflect.TypeFor[T]())
+	}
+
+	var data T
+	err := json.Unmarshal(e.Data, &data)
+	if err == nil {
+		err = h.shape.checkFields(reflect.ValueOf(&data), e)
+	} else {
+		err = h.shape.explain(err, e.Data)
+	}
+	if err != nil {
+		return failure(reflect.TypeFor[T](), e, err)
+	}
+	return h.fn(ctx, e, data)
+}
+
+// CodecFailure returns the error for an event that a codec of t has rejected with cause. It wraps
+// cause, but leaves out its text, which can quote the data.
+func CodecFailure(t reflect.Type, e *event.Event, cause error) error {
+	text := fmt.Sprintf("its codec returned a %T", cause) + mismatchIn(cause, t) + twiceHint(e.Data)
+	return failure(t, e, &redacted{text, cause})
+}
+
+func failure(t reflect.Type, e *event.Event, reason error) error {
+	return fmt.Errorf("%w into %s (version %d): %w", ErrDecode, t, e.Version, reason)
+}
