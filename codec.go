@@ -2,13 +2,11 @@ package outbox
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"reflect"
 
 	"github.com/outbox/outbox/internal/lib/eventdata"
 	"github.com/outbox/outbox/internal/lib/jsontype"
-	"github.com/outbox/outbox/internal/lib/logging"
 	"github.com/outbox/outbox/internal/publish"
 )
 
@@ -97,15 +95,11 @@ func (c *codec[T]) Encode(data any) (text []byte, ok bool, err error) {
 }
 
 // marshal encodes the result of a lift.
-func (c *codec[T]) marshal(eventType string, data T) ([]byte, error) {
+func (c *codec[T]) marshal(data T) ([]byte, error) {
 	if c != nil {
 		return c.Marshal(data)
 	}
-	text, err := json.Marshal(data)
-	if err != nil {
-		return nil, err
-	}
-	return text, jsontype.CheckValue(&logging.Default, eventType, reflect.ValueOf(data))
+	return jsontype.Marshal(data)
 }
 
 // typed is [Typed] with this codec, for the version whose type is T.

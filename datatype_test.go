@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/big"
 	"strings"
 	"testing"
@@ -17,7 +16,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/lib/jsontype"
 )
 
 type (
@@ -28,25 +26,12 @@ type (
 		Number int
 		Total  money
 	}
-)
-
-// captureWarnings returns what slog's default logger gets from now on, as if the process had just
-// started. The test must not be parallel.
-func captureWarnings(t *testing.T) *strings.Builder {
-	jsontype.ForgetWarnings()
-	var log strings.Builder
-	before := slog.Default()
-	t.Cleanup(func() { slog.SetDefault(before) })
-	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
-	return &log
-}
-
-func checkOneWarning(t *testing.T, way string, log *strings.Builder) {
-	t.Helper()
-	if strings.Count(log.String(), "data_type_lossy") != 1 || !strings.Contains(log.String(), "Total (") {
-		t.Errorf("%s: got the log %q, want one warning that names the field Total", way, log)
+	// stamped is stored as its time.
+	stamped struct {
+		time.Time
+		Cents int
 	}
-}
+)
 
 // subscription subscribes a worker in one particular way.
 type subscription func(w *Worker, subscriber string) error
@@ -105,6 +90,9 @@ func TestEverySubscriptionRefusesAnUnusableType(t *testing.T) {
 		"no field of outbox.money is exported":   waysToDecode[*money](),
 		"cannot decode into the interface error": waysToDecode[error](),
 		"cannot decode into chan int":            waysToDecode[chan int](),
+		"Total (outbox.money) is stored as {}":   waysToDecode[invoice](),
+		"[].Time (time.Time) is embedded":        waysToDecode[map[string]*stamped](),
+		"[].Target (fmt.Stringer) can never be":  waysToDecode[[]struct{ Target fmt.Stringer }](),
 	} {
 		for way, subscribe := range ways {
 			w, _ := unstartedWorker(t)
@@ -116,31 +104,28 @@ func TestEverySubscriptionRefusesAnUnusableType(t *testing.T) {
 	}
 }
 
-func TestEverySubscriptionWarnsOfALostField(t *testing.T) {
-	ways := waysToDecode[invoice]()
+func TestEverySubscriptionRefusesALiftWhoseResultWouldBeLost(t *testing.T) {
+	t.Parallel()
 	type exact struct{ Total big.Int } // It decodes, but a lift's result is encoded first.
 	lifted := Define[exact]("Paid", "order", LiftFrom(1, toZero[int, exact]))
-	ways["the result of a lift"] = subscriptionsOf(lifted, nil, nil, ignore[exact])["Subscribe"]
-	for way, subscribe := range ways {
-		jsontype.ForgetWarnings()
-		w, log := unstartedWorker(t)
-		if err := errors.Join(subscribe(w, "ledger"), subscribe(w, "mail")); err != nil {
-			t.Errorf("%s: got %v, want only a warning", way, err)
+	for way, subscribe := range subscriptionsOf(lifted, nil, nil, ignore[exact]) {
+		w, _ := unstartedWorker(t)
+		if err := subscribe(w, "ledger"); !strings.Contains(fmt.Sprint(err), "Total (big.Int)") {
+			t.Errorf("%s: got %v, want an error that names the field Total", way, err)
 		}
-		checkOneWarning(t, way, log)
 	}
+}
 
-	log := captureWarnings(t)
-	for range 2 {
-		_, err := Define[invoice]("Paid", "order").Decode(&Event{Data: json.RawMessage(`{"Number": 7}`)})
-		if err != nil {
-			t.Fatal(err)
-		}
+func TestDecodeRefusesALostField(t *testing.T) {
+	t.Parallel()
+	_, err := Define[invoice]("Paid", "order").Decode(&Event{Data: json.RawMessage(`{"Number": 7}`)})
+	if !strings.Contains(fmt.Sprint(err), "Total (outbox.money)") {
+		t.Errorf("got %v, want an error that names the field Total", err)
 	}
-	checkOneWarning(t, "Decode", log)
 }
 
 func TestEveryPublishChecksItsData(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	tx, err := pgtest.Database(t).Pool.Begin(ctx)
 	if err != nil {
@@ -154,26 +139,24 @@ func TestEveryPublishChecksItsData(t *testing.T) {
 		"Queue":        func(m Message) error { return Queue(ctx, &pgx.Batch{}, m) },
 		"Schedule":     func(m Message) error { return Schedule(ctx, tx, "", time.Now(), m) },
 	} {
-		log := captureWarnings(t)
 		err := publish(Define[money]("Paid", "order").Message(1, money{4200}))
 		if !errors.Is(err, ErrInvalidMessage) || !strings.Contains(err.Error(), "WithCodec") {
 			t.Errorf("%s: got %v for a value that would be stored as {}, want a refusal with the way out", way, err)
 		}
 		partial := Define[invoice]("Paid", "order").Message(1, invoice{7, money{4200}})
-		if err := errors.Join(publish(partial), publish(partial)); err != nil {
-			t.Errorf("%s: got %v for a value that keeps a field, want only a warning", way, err)
+		if err := publish(partial); !errors.Is(err, ErrInvalidMessage) || !strings.Contains(err.Error(), "Total (") {
+			t.Errorf("%s: got %v for a value that keeps a field, want a refusal that names the other", way, err)
 		}
-		checkOneWarning(t, way, log)
 	}
 }
 
 func errorOf[T any](_ T, err error) error { return err }
 
 func TestLiftFailsIfItsResultWouldBeLost(t *testing.T) {
-	captureWarnings(t)
-	paid := Define[[]money]("Paid", "order", LiftFrom(1, func(cents int) []money { return []money{{cents}} }))
+	t.Parallel()
+	paid := Define[[]any]("Paid", "order", LiftFrom(1, func(cents int) []any { return []any{money{cents}} }))
 	got, err := paid.Decode(&Event{Version: 1, Data: json.RawMessage(`4200`)})
-	if !strings.Contains(fmt.Sprint(err), "lift data of version 1: nothing of the value") {
+	if !strings.Contains(fmt.Sprint(err), "lift data of version 1: [] (outbox.money) is stored as {}") {
 		t.Errorf("got %v and %v, want an error instead of an amount of 0", got, err)
 	}
 }

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -30,27 +31,26 @@ type Lift struct {
 //
 // Keep a lift as long as events of its version exist, including in archives that you may replay.
 //
-// A lift's result is encoded as JSON on its way to the handler. The attempt fails if the encoding
-// would lose the value, for example because all its fields are unexported. The rules are the same
-// as for [Message.Data].
+// A lift's result is encoded as JSON on its way to the handler, under the rules of [Message.Data].
+// Subscribing fails if the type New breaks them, and an attempt fails if only its value does.
 func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 	handler := func(own publish.Encoder, next Handler) Handler {
 		output := codecFor[New](own)
 		h := codecFor[Old](own).typed(func(ctx context.Context, e *Event, data Old) error {
 			lifted := *e
 			var err error
-			lifted.Data, err = output.marshal(e.Type, lift(data))
+			lifted.Data, err = output.marshal(lift(data))
 			if err != nil {
 				return fmt.Errorf("lift data of version %d: %w", version, err)
 			}
 			lifted.Version = version + 1
 			return next.Handle(ctx, &lifted)
 		})
-		checks := slices.Concat(jsontype.ChecksOf(next), jsontype.ChecksOf(h))
-		if output == nil {
-			checks = append(checks, jsontype.Encoding(reflect.TypeFor[New]()))
+		refusal := cmp.Or(jsontype.CheckHandler(next), jsontype.CheckHandler(h))
+		if refusal == nil && output == nil {
+			refusal = jsontype.Encoding(reflect.TypeFor[New]())
 		}
-		return &checkedHandler{h, checks}
+		return &checkedHandler{h, refusal}
 	}
 	return Lift{
 		version: version,
@@ -83,14 +83,14 @@ func (d *Definition[T]) withLifts(h Handler) Handler {
 		}
 		return next.Handle(ctx, e)
 	})
-	return &checkedHandler{byVersion, jsontype.ChecksOf(versions[oldest])}
+	return &checkedHandler{byVersion, jsontype.CheckHandler(versions[oldest])}
 }
 
-// checkedHandler shows the worker the checks of all types that an event passes through.
+// checkedHandler tells the worker whether the data survives all types that an event passes through.
 type checkedHandler struct {
 	Handler
-	checks []*jsontype.Check
+	refusal error
 }
 
-// DataChecks implements [jsontype.Checked].
-func (h *checkedHandler) DataChecks() []*jsontype.Check { return h.checks }
+// CheckData implements [jsontype.Checked].
+func (h *checkedHandler) CheckData() error { return h.refusal }

@@ -36,13 +36,11 @@ type Message struct {
 	// or binary data. Put binary data into a []byte field of a struct, which is stored as base64.
 	// Never convert it to a string, because encoding/json replaces invalid UTF-8.
 	//
-	// encoding/json skips unexported fields. To prevent a silent loss, publishing rejects a
-	// non-zero value of which nothing would be stored, such as a struct with only unexported
-	// fields. It also rejects a value that contains an opaque protobuf message: see
-	// [Definition.WithCodec]. If the loss is limited to a field, which is stored as {} or can never
-	// be decoded, the publish succeeds. The warning data_type_lossy then goes to slog.Default(),
-	// once for each type. The same holds if an embedded type with a marshaler, such as time.Time,
-	// replaces the fields beside it. Tag a field json:"-" if it need not be stored.
+	// Publishing rejects data whose type has a part that encoding/json would not store: a struct
+	// with only unexported fields, an unexported field with a json tag, a field beside an embedded
+	// type with a marshaler, such as time.Time, or an opaque protobuf message (see
+	// [Definition.WithCodec]). Tag a field json:"-" if it need not be stored. An unexported field
+	// without a tag is skipped, because it can be a lock or a cache.
 	//
 	// PostgreSQL stores the data as jsonb. Numbers keep every digit, but white space, key order and
 	// duplicate keys are lost.

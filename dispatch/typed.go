@@ -34,9 +34,9 @@ var ErrDecode = eventdata.ErrDecode
 // is head-of-line blocking: an event that never decodes blocks its aggregate until its attempts are
 // used up. To avoid that, add middleware that wraps ErrDecode in [Permanent].
 //
-// Subscribe rejects the handler if no JSON can be decoded into T, for example if T is a struct
-// whose data is all in unexported fields. It logs the warning data_type_lossy if that holds for a
-// part of T.
+// Subscribe rejects the handler if T has a part into which no JSON can be decoded, such as a struct
+// whose data is all in unexported fields, an unexported field with a json tag, or a field of an
+// interface type with methods. Tag such a field json:"-" if fn does not need it.
 func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Handler {
 	if fn == nil {
 		return HandlerFunc(nil) // Subscribe rejects a nil handler

@@ -11,7 +11,6 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/jsontype"
 )
 
 func TestTyped(t *testing.T) {
@@ -90,7 +89,11 @@ type (
 		Shown  string `json:",omitempty"`
 		Text   string
 	}
-	upper  string
+	upper string
+	// An embedded pointer can be decoded only under an exported name.
+	Inners      = inners
+	AllOptional = allOptional
+
 	inners struct {
 		Inner amounts
 	}
@@ -155,7 +158,7 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 
 		{"an embedded field", `{"amount": 0}`, accepts[struct{ amounts }], always},
 		{"no embedded field", `{"amounts": 0}`, accepts[struct{ amounts }], never},
-		{"an embedded pointer: null fields", `{}`, accepts[struct{ *inners }], always},
+		{"an embedded pointer: null fields", `{}`, accepts[struct{ *Inners }], always},
 		{"an embedded struct with a name", `{"a": {}}`, accepts[struct {
 			amounts `json:"a"`
 		}], always},
@@ -257,13 +260,13 @@ func TestTypedTakesWhatItsTypeIsWrittenAs(t *testing.T) {
 	checkRoundTrip[time.Time](t)
 	checkRoundTrip[struct{}](t)
 	checkRoundTrip[struct{ amounts }](t)
-	checkRoundTrip[struct{ *inners }](t)
+	checkRoundTrip[struct{ *Inners }](t)
 	checkRoundTrip[struct{ A, B *int }](t)
 	checkRoundTrip[struct {
 		Base amounts `json:",embed"` // inlined only from Go 1.27 on
 	}](t)
 	checkRoundTrip[struct {
-		*allOptional
+		*AllOptional
 		N int `json:"n,string"`
 	}](t)
 }
@@ -312,14 +315,13 @@ func TestWrappedTypedHandlerStillRefusesItsType(t *testing.T) {
 	wantContains(t, "error", fmt.Sprint(err), "no field of struct { dispatch_test.upper } is exported")
 }
 
-// The test is not parallel, because a process warns of each type only once.
-func TestSubscribeWarnsOfAFieldThatStaysEmpty(t *testing.T) {
-	jsontype.ForgetWarnings()
+func TestSubscribeRefusesAFieldThatStaysEmpty(t *testing.T) {
+	t.Parallel()
 	type invoice struct {
 		Number int
 		Name   struct{ upper }
 	}
-	d, seen := newObserved(t, dispatch.Config{})
-	must(t, d.Subscribe(eventType, "mail", typed[invoice]()))
-	wantEqual(t, "lines of data_type_lossy", seen.levels(t, "data_type_lossy"), "warn")
+	d, _ := newObserved(t, dispatch.Config{})
+	err := d.Subscribe(eventType, "mail", typed[invoice]())
+	wantContains(t, "error", fmt.Sprint(err), "Name (struct { dispatch_test.upper })")
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -84,8 +85,8 @@ func TestOneofFromBeforeTheCodec(t *testing.T) {
 		type payoutV1 pb.Payout
 		lift := outbox.LiftFrom(1, func(old *payoutV1) *pb.Payout { return (*pb.Payout)(old) })
 		got, err := defineProto[*pb.Payout]("PaidOut", "order", lift).Decode(stored)
-		if !errors.Is(err, outbox.ErrDecode) {
-			t.Errorf("got %v and %v, want ErrDecode", got, err)
+		if err == nil || !strings.Contains(err.Error(), "can never be decoded") {
+			t.Errorf("got %v and %v, want a refusal of the oneof", got, err)
 		}
 	})
 	t.Run("arrives through a struct that matches the JSON", func(t *testing.T) {
@@ -119,10 +120,10 @@ func TestSubscriberWithoutTheCodec(t *testing.T) {
 			}
 		})
 	}
-	t.Run("misses a oneof, as the page warns", func(t *testing.T) {
+	t.Run("is refused for a oneof", func(t *testing.T) {
 		got, err := receiveTyped[*pb.Payout](t, defineProto[*pb.Payout]("PaidOut", "order").Message(42, payout))
-		if err != nil || got.GetTarget() != nil {
-			t.Errorf("got %v and %v, want no target and no error", got, err)
+		if err == nil || !strings.Contains(err.Error(), "WithCodec") {
+			t.Errorf("got %v and %v, want a refusal with the way out", got, err)
 		}
 	})
 	t.Run("misses a field that it expects in camel case", func(t *testing.T) {

@@ -206,7 +206,7 @@ func TestMessageRejections(t *testing.T) {
 		},
 		"an encoder that fails":          {func(m *message) { m.Encoder = encoder{err: errors.New("boom")} }, "data", "boom"},
 		"an encoder of broken JSON":      {func(m *message) { m.Encoder = encoder{text: "{"} }, "data", "is not JSON"},
-		"a struct without JSON fields":   data(encoder{text: "lost"}, "nothing of the value would be stored"),
+		"a struct without JSON fields":   data(encoder{text: "lost"}, "is stored as {}"),
 		"a func":                         unencodable(func() {}),
 		"a chan in a field":              unencodable(map[string]any{"a": make(chan int)}),
 		"a complex number":               unencodable(1i),

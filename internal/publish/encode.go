@@ -1,15 +1,12 @@
 package publish
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/jsontype"
-	"github.com/outbox/outbox/internal/lib/logging"
 	"github.com/outbox/outbox/internal/publish/validate"
 )
 
@@ -68,22 +65,9 @@ func (m *Message) marshal() (_ json.RawMessage, err error) {
 		return nil, errors.New("is an event.Envelope: Publish adds the envelope, so pass only its Data and Version")
 	}
 
-	text, err := encode(m.Data)
+	text, err := jsontype.Marshal(m.Data)
 	if err != nil {
 		return nil, err
 	}
-	if err := validate.JSONB(text); err != nil {
-		return nil, err
-	}
-	return text, jsontype.CheckValue(&logging.Default, m.EventType, reflect.ValueOf(m.Data))
-}
-
-func encode(data any) (json.RawMessage, error) {
-	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false) // URLs stay readable in the table
-	if err := encoder.Encode(data); err != nil {
-		return nil, err
-	}
-	return bytes.TrimSuffix(text.Bytes(), []byte("\n")), nil
+	return text, validate.JSONB(text)
 }

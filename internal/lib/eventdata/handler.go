@@ -11,7 +11,6 @@ import (
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/jsontype"
-	"github.com/outbox/outbox/internal/lib/logging"
 )
 
 // ErrDecode is dispatch.ErrDecode.
@@ -19,9 +18,9 @@ var ErrDecode = errors.New("event data does not decode")
 
 // Handler decodes an event's data into a T, and calls a function with it.
 type Handler[T any] struct {
-	fn    func(context.Context, *event.Event, T) error
-	check *jsontype.Check
-	shape *shape
+	fn      func(context.Context, *event.Event, T) error
+	refusal error // set if a part of T cannot be decoded
+	shape   *shape
 	// firstVersionOnly is true if an event of version 2 or later fails.
 	firstVersionOnly bool
 }
@@ -37,19 +36,18 @@ func Unversioned[T any](fn func(context.Context, *event.Event, T) error) *Handle
 // Versioned returns the handler for a caller that has chosen T by the event's version.
 func Versioned[T any](fn func(context.Context, *event.Event, T) error) *Handler[T] {
 	t := reflect.TypeFor[T]()
-	return &Handler[T]{fn: fn, check: jsontype.Decoding(t), shape: shapeOf(t)}
+	return &Handler[T]{fn: fn, refusal: jsontype.Decoding(t), shape: shapeOf(t)}
 }
 
-// DataChecks implements [jsontype.Checked].
-func (h *Handler[T]) DataChecks() []*jsontype.Check { return []*jsontype.Check{h.check} }
+// CheckData implements [jsontype.Checked].
+func (h *Handler[T]) CheckData() error { return h.refusal }
 
 // Handle implements dispatch.Handler.
 func (h *Handler[T]) Handle(ctx context.Context, e *event.Event) error {
 	// Subscribe has not seen the check if another handler wraps this one.
-	if h.check.Refusal != nil {
-		return h.check.Refusal
+	if h.refusal != nil {
+		return h.refusal
 	}
-	h.check.Warn(&logging.Default, e.Type)
 	if h.firstVersionOnly && e.Version > 1 {
 		return fmt.Errorf("%w: %s has version %d, but Typed reads %s only from version 1: "+
 			"subscribe through a definition with LiftFrom, or take a json.RawMessage and check Event.Version",

@@ -1,6 +1,6 @@
-// Package jsontype finds the data that encoding/json would lose. [Decoding] checks the type of a
-// subscription, and [CheckValue] checks a value that is about to be stored. Each type is examined
-// only once.
+// Package jsontype refuses the data that encoding/json would lose or alter. [Decoding] checks the
+// type of a subscription, and [Marshal] checks a value that is about to be stored. Each type is
+// examined only once.
 package jsontype
 
 import (
@@ -26,9 +26,6 @@ const (
 type use struct {
 	t    reflect.Type
 	mode mode
-	// hasUnmarshaler is true at and below a type that decodes itself, where any part may be
-	// decodable.
-	hasUnmarshaler bool
 }
 
 // hasMethod reports whether encoding/json leaves the work to a method of the type.
@@ -52,104 +49,103 @@ func (u use) inner(t reflect.Type, behindPointer bool) use {
 	return u
 }
 
-// Check is the result of examining a type, and all types that it leads to.
-type Check struct {
-	// Refusal is set by [Decoding] if no data at all can be decoded into the outermost type.
-	Refusal error
-
-	t       reflect.Type
-	layout  layout // set if the type is a struct
-	defects []defect
-
-	storesData   bool // whether some part outside of interfaces reaches the JSON
-	hasInterface bool
-	hasOpaque    bool
-}
-
 // Checked is a handler that passes events' data through encoding/json.
 type Checked interface {
-	DataChecks() []*Check
+	// CheckData returns an error if a part of the data would not reach the handler.
+	CheckData() error
 }
 
-// ChecksOf returns the checks of a handler that is [Checked], and nil for any other.
-func ChecksOf[Handler any](h Handler) []*Check {
+// CheckHandler returns the error of a handler that is [Checked], and nil for any other.
+func CheckHandler[Handler any](h Handler) error {
 	if checked, ok := any(h).(Checked); ok {
-		return checked.DataChecks()
+		return checked.CheckData()
 	}
 	return nil
 }
 
-// Decoding checks a type into which JSON is decoded.
-func Decoding(t reflect.Type) *Check { return checkOf(use{t: t, mode: decode}) }
+// Decoding returns an error if t has a part into which no JSON can be decoded.
+func Decoding(t reflect.Type) error {
+	defects := checkOf(use{t, decode}).defects
+	t, _ = Target(t)
+	switch {
+	case len(defects) == 0:
+		return nil
+	case defects[0].path != "" || defects[0].t != t:
+	case t.Kind() == reflect.Struct && len(Fields(t)) == 0:
+		return fmt.Errorf("no field of %s is exported, so encoding/json would leave it empty: %s", t, defects[0].fault.advice())
+	case t.Kind() == reflect.Interface:
+		return fmt.Errorf("encoding/json cannot decode into the interface %s: use a concrete type, or Definition.WithCodec", t)
+	case refusesJSON(t):
+		return fmt.Errorf("encoding/json cannot decode into %s", t)
+	}
+	return refusal(defects)
+}
 
-// Encoding checks a type whose values are encoded.
-func Encoding(t reflect.Type) *Check { return checkOf(use{t: t, mode: encode}) }
+// Encoding returns an error if t has a part that would not be stored.
+func Encoding(t reflect.Type) error { return refusal(checkOf(use{t, encode}).defects) }
 
-// checks has a map from reflect.Type to *Check for each mode.
+// check is the result of examining a type, and all types that it leads to.
+type check struct {
+	stored       []Field // set if the type is a struct
+	defects      []defect
+	hasInterface bool
+}
+
+// checks has a map from reflect.Type to *check for each mode.
 var checks [decode + 1]sync.Map
 
-func checkOf(u use) *Check {
+func checkOf(u use) *check {
 	if c, found := checks[u.mode].Load(u.t); found {
-		return c.(*Check)
+		return c.(*check)
 	}
-	c := &Check{t: u.t}
+	c := new(check)
 	if u.t.Kind() == reflect.Struct {
-		c.layout = layoutOf(u.t)
+		c.stored = layoutOf(u.t).stored
 	}
 	c.visit(u, "", map[use]bool{})
-	if u.mode == decode {
-		c.Refusal = c.refuse()
-	}
 	checks[u.mode].Store(u.t, c)
 	return c
 }
 
 // visit examines the part of c's type at path. entered has the types whose own parts were visited.
-func (c *Check) visit(u use, path string, entered map[use]bool) {
+func (c *check) visit(u use, path string, entered map[use]bool) {
+	c.hasInterface = c.hasInterface || u.t.Kind() == reflect.Interface
 	if u.hasMethod() {
-		c.storesData = true
 		for _, d := range u.promotionDefects() {
 			c.report(u, d.under(path))
 		}
 		return
 	}
-	u.hasUnmarshaler = u.hasUnmarshaler || decodesItself(u.t)
-	if refusesJSON(u.t) || u.mode == decode && u.t.Kind() == reflect.Map && !decodesAsKey(u.t.Key()) {
+	if refusesJSON(u.t) || u.t.Kind() == reflect.Map && !decodesAsKey(u.t.Key()) {
 		c.report(u, defect{path, u.t, undecodable})
 	}
 	switch kind := u.t.Kind(); kind {
 	case reflect.Struct:
 		c.visitStruct(u, path, entered)
-	case reflect.Interface:
-		c.hasInterface = true
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		if entered[u] {
 			return
 		}
 		entered[u] = u.t.Name() != "" // Only a named type can contain itself.
-		if kind == reflect.Map {
-			c.storesData = true // its keys
-		}
 		if kind != reflect.Pointer {
 			path = join(path, element)
 		}
 		c.visit(u.inner(u.t.Elem(), kind != reflect.Array), path, entered)
-	default:
-		c.storesData = true
 	}
 }
 
-func (c *Check) visitStruct(u use, path string, entered map[use]bool) {
+func (c *check) visitStruct(u use, path string, entered map[use]bool) {
 	if entered[u] {
 		return
 	}
 	l := layoutOf(u.t)
 	switch {
-	case len(l.opaque) > 0:
-		c.hasOpaque = true
+	case l.isOpaque:
 		c.report(u, defect{path, u.t, opaque})
-	case l.storesNothing():
-		c.report(u, defect{path, u.t, u.whyEmpty()})
+	case len(l.stored) == 0 && u.t.NumField() > 0 && encodesItself(reflect.PointerTo(u.t)):
+		c.report(u, defect{path, u.t, u.whyWithoutMethod()})
+	case len(l.stored) == 0 && len(l.skipped) > 0:
+		c.report(u, defect{path, u.t, storedEmpty})
 	default:
 		entered[u] = true
 		for _, d := range l.defects {
@@ -161,20 +157,17 @@ func (c *Check) visitStruct(u use, path string, entered map[use]bool) {
 	}
 }
 
-// report adds a defect that was found in u, unless an unmarshaler can make up for it.
-func (c *Check) report(u use, d defect) {
-	if d.fault == undecodable && u.hasUnmarshaler {
-		return
+// report adds a defect that was found in u. A part that Go cannot decode is no defect for a
+// publisher, because it is stored, and a receiver can have another type.
+func (c *check) report(u use, d defect) {
+	if u.mode == decode || d.fault != undecodable && d.fault != unsettable {
+		c.defects = append(c.defects, d)
 	}
-	c.defects = append(c.defects, d)
 }
 
-// whyEmpty returns the fault of a struct of which encoding/json sees no field.
-func (u use) whyEmpty() fault {
-	switch {
-	case !encodesItself(reflect.PointerTo(u.t)):
-		return storedEmpty
-	case u.mode == decode:
+// whyWithoutMethod returns the fault of a struct whose marshaler is of no help in this use.
+func (u use) whyWithoutMethod() fault {
+	if u.mode == decode {
 		return undecodable
 	}
 	return needsPointer
@@ -201,18 +194,4 @@ func decodesAsKey(t reflect.Type) bool {
 		return true
 	}
 	return t.Kind() == reflect.String || key.CanInt() || key.CanUint() || decodesItself(t)
-}
-
-func (c *Check) refuse() error {
-	t, hasUnmarshaler := Target(c.t)
-	switch {
-	case hasUnmarshaler:
-	case t.Kind() == reflect.Struct && len(Fields(t)) == 0 && hidesData(t):
-		return fmt.Errorf("no field of %s is exported, so encoding/json would leave it empty: %s", t, advice(c.defects))
-	case refusesJSON(t) && t.Kind() == reflect.Interface:
-		return fmt.Errorf("encoding/json cannot decode into the interface %s: use a concrete type, or Definition.WithCodec", t)
-	case refusesJSON(t):
-		return fmt.Errorf("encoding/json cannot decode into %s", t)
-	}
-	return nil
 }

@@ -2,6 +2,7 @@ package jsontype
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -47,15 +48,10 @@ func TestStructWithoutDataIsAccepted(t *testing.T) {
 		}{42},
 	} {
 		t.Run(name, func(t *testing.T) {
-			warning, err := checkAnew(reflect.ValueOf(data))
-			if warning != "" || err != nil {
-				t.Errorf("got the warning %q and the error %v, want neither", warning, err)
-			}
-			for _, target := range []reflect.Type{reflect.TypeOf(data), reflect.PointerTo(reflect.TypeOf(data))} {
-				c := Decoding(target)
-				if c.Refusal != nil || c.defects != nil {
-					t.Errorf("%s: got the refusal %v and the defects %v, want neither", target, c.Refusal, c.defects)
-				}
+			target := reflect.TypeOf(data)
+			err := errors.Join(marshalError(data), Decoding(target), Decoding(reflect.PointerTo(target)))
+			if err != nil {
+				t.Error(err)
 			}
 		})
 	}
@@ -81,7 +77,7 @@ func TestStructWithOnlyHiddenDataIsRefused(t *testing.T) {
 		}{cents: 42},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if Decoding(reflect.TypeOf(data)).Refusal == nil {
+			if Decoding(reflect.TypeOf(data)) == nil {
 				t.Error("got no refusal, want one, because a handler would get an empty value")
 			}
 		})
@@ -89,7 +85,7 @@ func TestStructWithOnlyHiddenDataIsRefused(t *testing.T) {
 }
 
 func TestRefusalOfAValueNamesTheTag(t *testing.T) {
-	_, err := checkAnew(reflect.ValueOf(struct{ Money }{Money{42}}))
+	err := marshalError(struct{ Money }{Money{42}})
 	if !strings.Contains(fmt.Sprint(err), `json:"-"`) {
 		t.Errorf("got %v, want the tag that an event without data needs", err)
 	}
@@ -118,9 +114,8 @@ func TestNothingIsUndecodableBelowAnUnmarshaler(t *testing.T) {
 	} {
 		t.Run(inner.name, func(t *testing.T) {
 			for _, s := range append(wrappers(inner), inner) {
-				warning, err := checkAnew(reflect.ValueOf(s.value.Interface()))
-				if warning != "" || err != nil {
-					t.Errorf("%s: got the warning %q and the error %v, want neither", s.name, warning, err)
+				if err := errors.Join(marshalError(s.value.Interface()), Decoding(s.value.Type())); err != nil {
+					t.Errorf("%s: %v", s.name, err)
 				}
 			}
 		})
@@ -137,9 +132,9 @@ func TestUnmarshalerHidesNoOtherDefect(t *testing.T) {
 		}{},
 	} {
 		t.Run(want, func(t *testing.T) {
-			warning, err := checkAnew(reflect.ValueOf(data))
-			if !strings.Contains(warning, want) || err != nil {
-				t.Errorf("got the warning %q and the error %v, want only a warning", warning, err)
+			err := errors.Join(marshalError(data), Decoding(reflect.TypeOf(data)))
+			if !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("got %v, want a refusal", err)
 			}
 		})
 	}

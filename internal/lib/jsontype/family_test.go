@@ -7,13 +7,12 @@ import (
 	"math/big"
 	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/rs/zerolog"
 )
 
 type (
@@ -66,6 +65,20 @@ func counter() *atomic.Int64 {
 	return &n
 }
 
+// taggedPrivate returns a struct with the tag on its private field cents. It is built by reflection,
+// because go vet rejects its declaration.
+func taggedPrivate(tag reflect.StructTag) sample {
+	value := reflect.ValueOf(struct {
+		Note  string
+		cents int
+	}{"kept", 42})
+	fields := slices.Collect(value.Type().Fields())
+	fields[1].Tag = tag
+	tagged := reflect.New(reflect.StructOf(fields)).Elem()
+	tagged.Set(value.Convert(tagged.Type()))
+	return sample{tagged.Type().String(), tagged, `{"Note":"kept","cents":42}`}
+}
+
 const cents = `{"Cents":42}`
 
 var leaves = []sample{
@@ -89,6 +102,10 @@ var leaves = []sample{
 	leaf(map[any]bool{"42": true}, `{"42":true}`),
 	leaf(map[Amount]bool{{42}: true}, `{"42":true}`),
 	leaf(map[netip.Addr]bool{netip.MustParseAddr("10.0.0.42"): true}, `{"10.0.0.42":true}`),
+	taggedPrivate(`json:"cents"`),
+	taggedPrivate(`json:",omitempty"`),
+	leaf(dynamicMessage{map[int]int{1: 42}}, cents),
+	leaf(handWritten{42}, cents),
 	leaf(Opaque{cents: 42}, cents),
 	leaf(opaqueChoice{time.Month(42)}, `{"choice":42}`),
 	leaf(struct{ *Opaque }{&Opaque{cents: 42}}, cents),
@@ -178,34 +195,19 @@ func (s sample) decodes() bool {
 	return err == nil && reflect.DeepEqual(target.Elem().Interface(), s.value.Interface())
 }
 
-// checkAnew is [CheckValue] in a process that has not warned yet.
-func checkAnew(data reflect.Value) (warning string, err error) {
-	ForgetWarnings()
-	var text strings.Builder
-	log := zerolog.New(&text)
-	err = CheckValue(&log, "Paid", data)
-	return text.String(), err
+// marshalError returns the error of [Marshal].
+func marshalError(data any) error {
+	_, err := Marshal(data)
+	return err
 }
 
-func TestCheckValueAgreesWithEncodingJSON(t *testing.T) {
+func TestMarshalAgreesWithEncodingJSON(t *testing.T) {
 	for _, s := range family() {
 		data := s.value.Interface()
 		encoded, err := json.Marshal(data)
-		if err != nil {
-			continue // The publish fails before the check.
-		}
-		lost := !strings.Contains(string(encoded), "42")
-		isOpaque := strings.Contains(strings.ToLower(s.name), "opaque")
-		worthless := isOpaque || lost && !strings.Contains(string(encoded), "kept")
-
-		warning, err := checkAnew(reflect.ValueOf(data))
-		switch {
-		case worthless != (err != nil):
-			t.Fatalf("%s is stored as %s: got the error %v, want an error: %t", s.name, encoded, err, worthless)
-		case !worthless && lost != strings.Contains(warning, " stored"):
-			t.Fatalf("%s is stored as %s: got the warning %q, want one of a loss: %t", s.name, encoded, warning, lost)
-		case !lost && s.decodes() && warning != "":
-			t.Fatalf("%s survives as %s: got the warning %q, want none", s.name, encoded, warning)
+		lost := err != nil || !strings.Contains(string(encoded), "42")
+		if err := marshalError(data); lost != (err != nil) {
+			t.Fatalf("%s is stored as %s: got the error %v, want an error: %t", s.name, encoded, err, lost)
 		}
 	}
 }
@@ -215,12 +217,8 @@ func TestDecodingAgreesWithEncodingJSON(t *testing.T) {
 		if s.text == "" {
 			continue
 		}
-		c := Decoding(s.value.Type())
-		if s.decodes() != (c.defects == nil) {
-			t.Fatalf("%s: got the defects %v, but encoding/json restores it from %s: %t", s.name, c.defects, s.text, s.decodes())
-		}
-		if s.decodes() && c.Refusal != nil {
-			t.Fatalf("%s: got the refusal %q, want none, because encoding/json restores it", s.name, c.Refusal)
+		if err := Decoding(s.value.Type()); s.decodes() != (err == nil) {
+			t.Fatalf("%s: got the error %v, but encoding/json restores it from %s: %t", s.name, err, s.text, s.decodes())
 		}
 	}
 }

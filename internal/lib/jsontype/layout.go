@@ -10,13 +10,11 @@ import (
 type layout struct {
 	stored  []Field
 	skipped []Field // those that can hold data, and are not stored
-	opaque  []Field // the private fields of opaque protobuf messages
+	// isOpaque is true if the struct is, or embeds, an opaque protobuf message.
+	isOpaque bool
 	// defects are those that the position of a field causes, rather than its type.
 	defects []defect
 }
-
-// storesNothing reports whether the struct can hold data, but is stored as {}.
-func (l layout) storesNothing() bool { return len(l.stored) == 0 && len(l.skipped) > 0 }
 
 func layoutOf(t reflect.Type) (l layout) {
 	fields := allFields(t)
@@ -24,10 +22,12 @@ func layoutOf(t reflect.Type) (l layout) {
 		switch {
 		case f.role == embedded || isLock(pointee(f.Type)):
 		case f.role == private && f.Tag.Get("protobuf")+f.Tag.Get("protobuf_oneof") != "":
-			l.opaque = append(l.opaque, f)
+			l.isOpaque = true
+		case f.role == private && (!holdsData(f) || isMessageState(f)):
 		case f.role == private:
-			if holdsData(f) && !IsProtobuf(f.owner) {
-				l.skipped = append(l.skipped, f)
+			l.skipped = append(l.skipped, f)
+			if f.Tag.Get("json") != "" { // Without a tag, the field can be a cache or a secret.
+				l.defects = append(l.defects, defect{f.Name, f.Type, unexported})
 			}
 		case slices.ContainsFunc(fields, f.yieldsTo):
 		case slices.ContainsFunc(fields, f.collidesWith):
@@ -42,22 +42,12 @@ func layoutOf(t reflect.Type) (l layout) {
 		inJSON := f.role == member || slices.ContainsFunc(l.stored, f.contains)
 		switch {
 		case inJSON && !f.IsExported() && f.Type.Kind() == reflect.Pointer:
-			l.defects = append(l.defects, defect{f.Name, f.Type, undecodable})
+			l.defects = append(l.defects, defect{f.Name, f.Type, unsettable})
 		case !inJSON && f.IsExported() && slices.ContainsFunc(l.skipped, f.contains):
 			l.defects = append(l.defects, defect{f.Name, f.Type, omitted})
 		}
 	}
 	return l
-}
-
-// hidesData reports whether the struct t can have data in a private field, or behind a marshaler.
-func hidesData(t reflect.Type) bool {
-	if t.NumField() > 0 && encodesItself(reflect.PointerTo(t)) {
-		return true
-	}
-	return slices.ContainsFunc(allFields(t), func(f Field) bool {
-		return f.role == private && holdsData(f) && !isMessageState(f)
-	})
 }
 
 // isMessageState reports whether f is a field that even an empty protobuf message has.

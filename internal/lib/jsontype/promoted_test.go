@@ -2,6 +2,7 @@ package jsontype
 
 import (
 	"encoding/json"
+	"fmt"
 	"math/big"
 	"reflect"
 	"strings"
@@ -90,17 +91,20 @@ func TestPromotedMarshalerThatReplacesFields(t *testing.T) {
 		}](), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for way, check := range map[string]*Check{"encoding": Encoding(c.data), "decoding": Decoding(c.data)} {
-				got, _, _ := strings.Cut(describe(check.defects), " is embedded")
-				if got != c.want || check.Refusal != nil {
-					t.Errorf("%s: got %q and the refusal %v, want %q and none", way, got, check.Refusal, c.want)
+			for way, err := range map[string]error{"encoding": Encoding(c.data), "decoding": Decoding(c.data)} {
+				got := ""
+				if err != nil {
+					got, _, _ = strings.Cut(err.Error(), " is embedded")
+				}
+				if got != c.want {
+					t.Errorf("%s: got %q, want %q", way, got, c.want)
 				}
 			}
 		})
 	}
 }
 
-func TestValueWithAPromotedMarshalerIsStoredWithAWarning(t *testing.T) {
+func TestValueWithAPromotedMarshalerIsRefused(t *testing.T) {
 	type cycle struct {
 		*cycle
 		time.Time
@@ -109,15 +113,16 @@ func TestValueWithAPromotedMarshalerIsStoredWithAWarning(t *testing.T) {
 		reflect.ValueOf(stamped{Cents: 42}),
 		reflect.ValueOf(map[string]any{"paid": stamped{Cents: 42}}),
 		reflect.ValueOf(ownPointerMethods{Cents: 42}), // A value has only the promoted MarshalText.
+		reflect.ValueOf([]json.Marshaler{stamped{Cents: 42}}),
 		reflect.ValueOf(cycle{cycle: nil}),
 	} {
 		text, err := json.Marshal(data.Interface())
 		if err != nil || strings.Contains(string(text), "42") {
 			t.Fatalf("%s: got %s and the error %v, want only the time", data.Type(), text, err)
 		}
-		warning, err := checkAnew(data)
-		if err != nil || !strings.Contains(warning, "give the embedded field a name") {
-			t.Errorf("%s: got the warning %q and the error %v, want only a warning", data.Type(), warning, err)
+		err = marshalError(data.Interface())
+		if !strings.Contains(fmt.Sprint(err), "give the embedded field a name") {
+			t.Errorf("%s: got %v, want a refusal with the way out", data.Type(), err)
 		}
 	}
 }

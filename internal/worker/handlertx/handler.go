@@ -51,8 +51,8 @@ type handler struct {
 // Transactional implements [dispatch.SelfCompleting].
 func (*handler) Transactional() {}
 
-// DataChecks implements [jsontype.Checked].
-func (h *handler) DataChecks() []*jsontype.Check { return jsontype.ChecksOf(h.Handler) }
+// CheckData implements [jsontype.Checked].
+func (h *handler) CheckData() error { return jsontype.CheckHandler(h.Handler) }
 
 // Decoder is [dispatch.Typed], or its counterpart for a definition's codec.
 type Decoder[T any] func(fn func(context.Context, *event.Event, T) error) dispatch.Handler

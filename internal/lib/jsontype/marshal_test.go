@@ -2,14 +2,14 @@ package jsontype
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/big"
 	"reflect"
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/rs/zerolog"
+	"time"
 )
 
 // emptyMessage is a protobuf message without fields. Its state changes when it is used.
@@ -27,7 +27,7 @@ func (*ring) IsZero() bool { return true }
 
 type nestedLists []nestedLists
 
-func TestHarmlessValuesPassInSilence(t *testing.T) {
+func TestHarmlessValuesPass(t *testing.T) {
 	locked := &struct{ sync.Mutex }{}
 	locked.Lock()
 	cycle := &ring{}
@@ -48,6 +48,9 @@ func TestHarmlessValuesPassInSilence(t *testing.T) {
 		"a cycle that is omitted":    cycle,
 		"a list of its own type":     nestedLists{{}},
 		"an interface inside of any": []any{struct{ Cause error }{}},
+		"a private field that is tagged as ignored": taggedPrivate(`json:"-"`).value.Interface(),
+		"a private field with another tag":          taggedPrivate(`db:"cents"`).value.Interface(),
+		"what only Go cannot decode":                choice{time.May},
 		"only ignored fields": struct {
 			Total   Money  `json:"-"`
 			Message Opaque `json:"-"`
@@ -65,9 +68,8 @@ func TestHarmlessValuesPassInSilence(t *testing.T) {
 			Total int
 		}{priced{Money{42}}, 42},
 	} {
-		warning, err := checkAnew(reflect.ValueOf(data))
-		if warning != "" || err != nil {
-			t.Errorf("%s: got the warning %q and the error %v, want neither", name, warning, err)
+		if err := marshalError(data); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
@@ -79,61 +81,39 @@ func TestMessagesNameTheFieldAndTheWayOut(t *testing.T) {
 		Lines []line
 	}
 	for _, tt := range []struct {
-		data    any
-		refused bool
-		want    string
+		data any
+		want string
 	}{
-		{Money{42}, true, "nothing of the value would be stored: jsontype.Money is stored as {}: export the fields"},
-		{*big.NewInt(42), true, "has a pointer receiver: use a pointer to it"},
-		{map[string]any{"secret": &Opaque{}}, true, "[] (jsontype.Opaque) is an opaque protobuf message, whose fields encoding/json skips: use protojson, through Definition.WithCodec"},
-		{order{}, false, "Lines[].Price (jsontype.Money) is stored as {}; Lines[].Tax (jsontype.Money) is stored as {}"},
-		{map[string]any{"secret": line{}}, false, "[].Price (jsontype.Money)"},
-		{struct{ Cause error }{}, false, "Cause (error) can never be decoded"},
+		{Money{42}, "jsontype.Money is stored as {}: export the fields"},
+		{*big.NewInt(42), "has a pointer receiver: use a pointer to it"},
+		{map[string]any{"secret": &Opaque{}}, "[] (jsontype.Opaque) is an opaque protobuf message, whose fields encoding/json skips: use protojson, through Definition.WithCodec"},
+		{order{}, "Lines[].Price (jsontype.Money) is stored as {}; Lines[].Tax (jsontype.Money) is stored as {}"},
+		{map[string]any{"secret": line{}}, "[].Price (jsontype.Money)"},
+		{struct{ Cause error }{errors.New("secret")}, "Cause (errors.errorString) is stored as {}"},
+		{taggedPrivate(`json:"cents"`).value.Interface(), "cents (int) has a json tag, but is not exported: export it"},
 		// These values lose nothing, but others of their types would.
-		{Money{}, false, "jsontype.Money is stored as {}"},
-		{&Money{}, false, "jsontype.Money is stored as {}"},
-		{(*Money)(nil), false, "jsontype.Money is stored as {}"},
-		{struct{ Detail *Opaque }{}, false, "Detail (jsontype.Opaque) is an opaque"},
-		{struct{ *Opaque }{}, false, "is an opaque"},
+		{Money{}, "jsontype.Money is stored as {}"},
+		{&Money{}, "jsontype.Money is stored as {}"},
+		{(*Money)(nil), "jsontype.Money is stored as {}"},
+		{struct{ Detail *Opaque }{}, "Detail (jsontype.Opaque) is an opaque"},
+		{struct{ *Opaque }{}, "is an opaque"},
 	} {
-		warning, err := checkAnew(reflect.ValueOf(tt.data))
-		said := fmt.Sprint(warning, err)
-		if (err != nil) != tt.refused || !strings.Contains(said, tt.want) || strings.Contains(said, "secret") {
-			t.Errorf("%T: got the warning %q and the error %v; want %q without any map key, as an error: %t", tt.data, warning, err, tt.want, tt.refused)
+		got := fmt.Sprint(marshalError(tt.data))
+		if !strings.Contains(got, tt.want) || strings.Contains(got, "secret") {
+			t.Errorf("%T: got %q, want %q without any map key", tt.data, got, tt.want)
 		}
-	}
-}
-
-func TestEachTypeIsWarnedOfOnce(t *testing.T) {
-	type paid struct {
-		ID    int
-		Total Money
-	}
-	ForgetWarnings()
-	var text strings.Builder
-	log := zerolog.New(&text)
-	for range 2 {
-		Decoding(reflect.TypeFor[paid]()).Warn(&log, "Paid")
-		for _, data := range []any{paid{}, &paid{}, map[string]any{"a": Money{}}, map[string]any{"a": readOnly{}}} {
-			if err := CheckValue(&log, "Paid", reflect.ValueOf(data)); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	if got := strings.Count(text.String(), "data_type_lossy"); got != 3 {
-		t.Errorf("got %d warnings, want one for paid and one for each type in a map:\n%s", got, &text)
 	}
 }
 
 func TestSoundTypeCostsNoAllocation(t *testing.T) {
 	data := reflect.ValueOf(Tree{Children: []*Tree{{Value: 42}}})
-	if got := testing.AllocsPerRun(10, func() { _ = CheckValue(nil, "Paid", data) }); got != 0 {
+	if got := testing.AllocsPerRun(10, func() { _ = losses(data) }); got != 0 {
 		t.Errorf("got %v allocations, want none, because each publish pays for them", got)
 	}
 }
 
-// BenchmarkCheckValue measures the check beside the encoding that precedes it.
-func BenchmarkCheckValue(b *testing.B) {
+// BenchmarkChecks measures the check beside the encoding that precedes it.
+func BenchmarkChecks(b *testing.B) {
 	document := map[string]any{}
 	for i := range 20 {
 		document[fmt.Sprint("member", i)] = []any{i, "text", map[string]any{"cents": 42.0}}
@@ -141,7 +121,7 @@ func BenchmarkCheckValue(b *testing.B) {
 	for name, data := range map[string]any{"struct": Amount{42}, "document": document} {
 		b.Run(name+"/check", func(b *testing.B) {
 			for b.Loop() {
-				_ = CheckValue(nil, "Paid", reflect.ValueOf(data))
+				_ = losses(reflect.ValueOf(data))
 			}
 		})
 		b.Run(name+"/encode", func(b *testing.B) {
