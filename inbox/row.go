@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/internal/publish/validate"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -114,7 +115,7 @@ func otherAttributes(e *cloudevent.Event, aggregateID string) (event.Attributes,
 	}
 	for name, value := range e.Attributes {
 		if err := errors.Join(validate.Text(name), validate.ExactJSON(value)); err != nil {
-			return "", fmt.Errorf("%.100q: %w", name, err)
+			return "", fmt.Errorf("%q: %w", sanitise.FieldName(name), err)
 		}
 		add(name, value)
 	}

@@ -70,7 +70,7 @@ func TestStoredExactlyOrRefused(t *testing.T) {
 		{body: "1e999999", refused: "digits"},
 		{body: `"\ud800"`, refused: "surrogate"},
 		{body: `{"a":{"a":1},"b":[{"a":":"},{"a":"}"}]}`, data: `{"a":{"a":1},"b":[{"a":":"},{"a":"}"}]}`},
-		{body: `[{"a":{},"\u0061":2}]`, refused: `the name "a" twice`},
+		{body: `[{"a":{},"\u0061":2}]`, refused: "a name twice in one object, at byte 17"},
 		{header: `Ce-Subject: "order \"42\"%21"`, attributes: `"subject":"order \"42\"!"`},
 		{header: "Ce-Tenant: M%C3%BCller", attributes: `"tenant":"Müller"`},
 		{header: "Ce-Eventversion: 1.0", attributes: `"eventversion":"1.0"`},

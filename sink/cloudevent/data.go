@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/outbox/outbox/internal/lib/input"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 const jsonType = "application/json"
@@ -47,9 +48,14 @@ func (a attributes) takeData() (data json.RawMessage, binary bool, err error) {
 func (a attributes) misplacedData() error {
 	for _, name := range slices.Sorted(maps.Keys(a)) {
 		likeData := slices.Contains([]string{"data", "data_base64", "database64", "payload"}, strings.ToLower(name))
-		if isNested(a[name]) || likeData && !isNull(a[name]) {
-			return fmt.Errorf(`the CloudEvent has %.100q, but neither "data" nor "data_base64"`, name)
+		if !isNested(a[name]) && (!likeData || isNull(a[name])) {
+			continue
 		}
+		shown := sanitise.FieldName(name)
+		if !likeData && (a["id"] == nil || a["type"] == nil) { // The body could be a map of data.
+			shown = sanitise.Hidden
+		}
+		return fmt.Errorf(`the CloudEvent has %q, but neither "data" nor "data_base64"`, shown)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // Event is a CloudEvent received from another service. Only ID, Source and Type are required.
@@ -68,10 +69,10 @@ func Parse(body []byte) (*Event, error) {
 // could be the one that the sender meant.
 func (a attributes) add(name string, value json.RawMessage) error {
 	if strings.ContainsRune(name, utf8.RuneError) {
-		return fmt.Errorf("the name %.100q is not valid Unicode", name)
+		return errors.New("the name of an attribute is not valid Unicode")
 	}
 	if earlier, twice := a[name]; twice && !bytes.Equal(earlier, value) {
-		return fmt.Errorf("the CloudEvent has two values for %.100q", name)
+		return fmt.Errorf("the CloudEvent has two values for %q", sanitise.FieldName(name))
 	}
 	a[name] = value
 	return nil
@@ -122,7 +123,7 @@ func (a attributes) toEvent(prefix string, data json.RawMessage, binary bool) (*
 		var err error
 		e.Time, err = parseTime(text)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%stime: %.100q is not an RFC 3339 timestamp", prefix, text))
+			errs = append(errs, fmt.Errorf("%stime is not an RFC 3339 timestamp", prefix))
 		}
 		if !e.Time.IsZero() && text == e.Time.UTC().Format(timeLayout) {
 			delete(a, "time")

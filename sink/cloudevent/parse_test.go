@@ -51,7 +51,7 @@ func TestParseRefuses(t *testing.T) {
 	for body, says := range map[string]string{
 		"[]": "not a valid JSON CloudEvent",
 		"{}": "has no id\nthe CloudEvent has no source\nthe CloudEvent has no type",
-		`{"id": 1, "source": "/a", "type": "T", "time": "today"}`: "time: \"today\" is not an RFC 3339 timestamp",
+		`{"id": 1, "source": "/a", "type": "T", "time": "today"}`: "time is not an RFC 3339 timestamp",
 	} {
 		if _, err := Parse([]byte(body)); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", body, err)

@@ -17,19 +17,10 @@ import (
 // to filter. So this file never uses their text. It finds the value at fault by decoding the parts
 // of the data one by one, and describes it by its path and its type.
 
-// redacted replaces the text of cause, which errors.Is and errors.As still find.
-type redacted struct {
-	text  string
-	cause error
-}
-
-func (r *redacted) Error() string { return r.text }
-func (r *redacted) Unwrap() error { return r.cause }
-
 // explain describes cause, which is the error of decoding data.
 func (s *shape) explain(cause error, data []byte) error {
 	if !json.Valid(data) {
-		return &redacted{"the data is not valid JSON", cause}
+		return sanitise.Redacted("the data is not valid JSON", cause)
 	}
 	var at path
 	value := bytes.TrimSpace(data)
@@ -50,7 +41,7 @@ func (s *shape) explain(cause error, data []byte) error {
 	case len(at) < maxSteps && s.t.Kind() == reflect.Map && value[0] == '{':
 		text = fmt.Sprintf("%s has a key that does not fit %s", at, s.t.Key())
 	}
-	return &redacted{text + twiceHint(data), cause}
+	return sanitise.Redacted(text + twiceHint(data), cause)
 }
 
 // failingPart returns the first field or element of value that does not decode. part is nil if

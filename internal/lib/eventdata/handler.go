@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/jsontype"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // ErrDecode is dispatch.ErrDecode.
@@ -71,7 +72,7 @@ func (h *Handler[T]) Handle(ctx context.Context, e *event.Event) error {
 // cause, but leaves out its text, which can quote the data.
 func CodecFailure(t reflect.Type, e *event.Event, cause error) error {
 	text := fmt.Sprintf("its codec returned a %T", cause) + mismatchIn(cause, t) + twiceHint(e.Data)
-	return failure(t, e, &redacted{text, cause})
+	return failure(t, e, sanitise.Redacted(text, cause))
 }
 
 func failure(t reflect.Type, e *event.Event, reason error) error {

@@ -149,7 +149,7 @@ func TestRefusalsHaveCauseAndPlace(t *testing.T) {
 		"\xfe\xff\xd8\x00":              "half of a character",
 		"\ufeff\"\xe9\"":                "not valid UTF-8 at byte 2",
 		"[\r\"é\xe9\"]":                 "not valid UTF-8 at line 2, column 3",
-		"[1,\r\n2,x]":                   "at line 2, column 3: invalid character 'x'",
+		"[1,\r\n2,x]":                   "at line 2, column 3: invalid character looking for beginning of value",
 		"[1,\n“a”]":                     "at line 2, column 1: invalid character",
 		strings.Repeat("[", 2*MaxDepth): "at byte 10001: the JSON is nested deeper",
 	} {

@@ -4,13 +4,21 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
+	"strings"
 	"unicode/utf8"
+
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // MaxDepth is the maximum nesting depth that encoding/json accepts.
 const MaxDepth = 10_000
 
-// CheckJSON returns an error with the reason and position if text is not valid UTF-8 JSON.
+// syntaxContext matches the end of a syntax error's text, which follows the quoted character.
+var syntaxContext = regexp.MustCompile(` (after|looking for|in) [a-z :-]+$`)
+
+// CheckJSON returns an error with the reason and position if text is not valid UTF-8 JSON. The
+// error quotes no character, because text can be an event's data.
 func CheckJSON(text []byte) error {
 	if err := CheckUTF8(text); err != nil || json.Valid(text) {
 		return err
@@ -27,7 +35,11 @@ func CheckJSON(text []byte) error {
 	if err := CheckDepth(text[:min(at+2, len(text))], MaxDepth); err != nil {
 		return err
 	}
-	return fmt.Errorf("%s: %w", position(text, at), err)
+	reason := "invalid character" + syntaxContext.FindString(syntax.Error())
+	if strings.HasPrefix(syntax.Error(), "unexpected end") {
+		reason = "unexpected end of JSON input"
+	}
+	return sanitise.Redacted(position(text, at)+": "+reason, err)
 }
 
 // CheckDepth returns an error if objects and arrays are nested more than limit levels deep.

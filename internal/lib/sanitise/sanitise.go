@@ -1,4 +1,5 @@
-// Package sanitise makes the text of an error safe to store and to export.
+// Package sanitise makes the text of an error safe to store and to export, and keeps payloads out
+// of it.
 package sanitise
 
 import (

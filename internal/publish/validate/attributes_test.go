@@ -45,7 +45,7 @@ func TestAttributesMustFitIntoHeaders(t *testing.T) {
 		{"one byte more", largest.With("a", strings.Repeat("x", 64)), "has 1025 bytes"},
 		{"broken JSON", `{"a"`, "is not JSON"},
 		{"a list", `[]`, "is not a JSON object"},
-		{"a repeated name", `{"a":1,"a":2}`, `"a" twice`},
+		{"a repeated name", `{"a":1,"a":2}`, "a name twice"},
 		{"a capital in a name", `{"Tenant":1}`, "not a valid name"},
 		{"a name of CloudEvents", `{"source":1}`, "reserved name"},
 		{"an object as value", `{"a":{}}`, "must be a string"},

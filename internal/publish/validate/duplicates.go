@@ -28,7 +28,7 @@ func ExactJSON(text []byte) error {
 			name := unquote(last)
 			names := open[len(open)-1]
 			if names[name] {
-				return fmt.Errorf("has the name %.100q twice in one object, at byte %d", name, i)
+				return fmt.Errorf("has a name twice in one object, at byte %d", i)
 			}
 			names[name] = true
 		}

@@ -60,7 +60,7 @@ func TestParseLine(t *testing.T) {
 		`{`:                                      "jq -c .",
 		start + `,"type":"E\ud83d","data":1}`:    "half of a surrogate pair",
 		start + `,"type":"E","data":1,"Data":2}`: "has two values for data",
-		start + `,}`:                             "invalid character '}'",
+		start + `,}`:                             "invalid character looking for",
 		start + `,"type":"E","data":1} {}`:       "after top-level value",
 		start + `,"type":"E","data":1,"payload":{}}`:     `unknown field "payload"`,
 		start + `,"type":"E","event_type":"F","data":1}`: "event_type differs from type",
