@@ -121,7 +121,8 @@
 //	Undeliverable(err)  the event cannot be sent,   yes      nothing: dead letter at once
 //	                    e.g. it is too large
 //
-// Each wrapper returns nil for a nil error, so RetryAfter(d, nil) reports the event as delivered.
+// Throttled, and RetryAfter with a delay, turn a nil error into a plain failure. The other wrappers
+// return nil for a nil error.
 //
 // Return Undeliverable if your own validation rejects the data, and Permanent if the receiver does.
 // Data that cannot be decoded never reaches a typed handler: it fails with [ErrDecode] and is

@@ -211,9 +211,8 @@ func Blocked(err error) error { return dispatch.Blocked(err) }
 // lowers its rate after a pause, or if most calls are throttled. If an event is throttled again
 // while others succeed, as under a limit for one tenant, only its aggregate waits.
 //
-// If err is nil, Throttled returns nil, and the event counts as delivered. An HTTP client returns
-// no error for status 429, so create one. With a positive pause, a nil error logs the warning
-// delay_without_error to slog.Default(), once for each call site.
+// An HTTP client returns no error for status 429, so create one. If err is nil, the result is a
+// plain failure that names this mistake, and uses an attempt.
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.Throttled].
 func Throttled(pause time.Duration, err error) error { return dispatch.Throttled(pause, err) }
@@ -222,8 +221,8 @@ func Throttled(pause time.Duration, err error) error { return dispatch.Throttled
 // second. It overrides [Config.Retry], and the attempt does not count. If d is not positive, the
 // wrapper has no effect.
 //
-// If err is nil, RetryAfter returns nil, and the event counts as delivered. With a positive d, that
-// logs the warning delay_without_error to slog.Default(), once for each call site.
+// If d is positive and err is nil, the result is a plain failure that names this mistake, and uses
+// an attempt. So do not wrap a call that may succeed, as in RetryAfter(d, send()).
 //
 // "Failures" in the package documentation compares the wrappers. See also [dispatch.RetryAfter].
 func RetryAfter(d time.Duration, err error) error { return dispatch.RetryAfter(d, err) }

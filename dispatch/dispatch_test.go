@@ -51,7 +51,7 @@ func TestWhatAHandlerReturnsDecides(t *testing.T) {
 		{name: "PerhapsUnavailable follows the ladder", h: failWith(dispatch.PerhapsUnavailable(errBoom)), kind: dispatch.Retry, delay: time.Minute, err: "boom"},
 		{name: "Permanent outweighs RetryAfter", h: failWith(dispatch.RetryAfter(time.Second, dispatch.Permanent(errBoom))), kind: dispatch.Dead, err: "boom"},
 		{name: "Permanent of nil publishes", h: failWith(dispatch.Permanent(nil)), kind: dispatch.Delivered},
-		{name: "RetryAfter of nil publishes", h: failWith(dispatch.RetryAfter(time.Second, nil)), kind: dispatch.Delivered},
+		{name: "RetryAfter of nil without a delay publishes", h: failWith(dispatch.RetryAfter(0, nil)), kind: dispatch.Delivered},
 		{name: "an error text that PostgreSQL refuses is cleaned", h: failWith(errors.New("a\x00b\xffc")), kind: dispatch.Retry, delay: time.Minute, err: "ab\uFFFDc"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -3,15 +3,9 @@ package dispatch
 import (
 	"errors"
 	"net"
-	"runtime"
-	"strconv"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
-
-	"github.com/outbox/outbox/internal/lib/logging"
 )
 
 // Permanent wraps an error that no retry can fix. The event becomes a dead letter immediately.
@@ -45,37 +39,16 @@ func Undeliverable(err error) error {
 // The delay is at least one second and at most ten years. It is extended if more than 1,000 events
 // per second request a retry. If d is not positive, RetryAfter has no effect.
 //
-// RetryAfter(d, nil) is nil, so the event counts as delivered. If d is positive, the warning
-// delay_without_error goes to slog.Default(), once for each call site.
-func RetryAfter(d time.Duration, err error) error { return withDelay("RetryAfter", d, err) }
-
-// withDelay wraps err with a delay, on behalf of the named wrapper. It returns nil if err is nil.
-func withDelay(wrapper string, d time.Duration, err error) error {
-	if err != nil {
+// If d is positive and err is nil, the result is a plain failure that names this mistake. It uses
+// an attempt, so that RetryAfter(d, send()) cannot repeat a success without end.
+func RetryAfter(d time.Duration, err error) error {
+	switch {
+	case err != nil:
 		return &retryAfterError{err: err, after: d}
-	}
-	if d > 0 {
-		warnOfNilError(wrapper)
+	case d > 0:
+		return errors.New("the handler passed a nil error to RetryAfter: pass the reason for the delay, or return nil for a success")
 	}
 	return nil
-}
-
-// warnedCallers has the call sites that [warnOfNilError] has logged. One warning for the process
-// would let a harmless RetryAfter(d, send()) hide a call that drops events.
-var warnedCallers sync.Map
-
-func warnOfNilError(wrapper string) {
-	const wrapperFrame = 2 // above this function and withDelay
-	pc, file, line, _ := runtime.Caller(wrapperFrame + 1)
-	if strings.HasSuffix(runtime.FuncForPC(pc).Name(), "/outbox."+wrapper) { // the root package's
-		_, file, line, _ = runtime.Caller(wrapperFrame + 2)
-	}
-	caller := file + ":" + strconv.Itoa(line)
-	_, repeated := warnedCallers.LoadOrStore(wrapper+" at "+caller, true)
-	if !repeated {
-		logging.Default.Warn().Str("wrapper", wrapper).Str("called_at", caller).
-			Msg("delay_without_error: the error is nil, so the event counts as delivered and is not retried")
-	}
 }
 
 // Unavailable reports that err was caused by the receiver and not by the event: the receiver is
@@ -130,9 +103,12 @@ func PerhapsBlocked(err error) error {
 // If an event is throttled again while others succeed, the receiver's limit is assumed to be per
 // tenant. Then only the event's aggregate waits, with exponential backoff.
 //
-// Throttled(pause, nil) is nil, and warns as [RetryAfter] does.
+// If err is nil, the result is a plain failure that names this mistake, and uses an attempt.
 func Throttled(pause time.Duration, err error) error {
-	return withScope(withDelay("Throttled", pause, err), scopedError{scope: ScopeRate})
+	if err == nil {
+		return errors.New("the handler passed a nil error to Throttled: pass an error with the receiver's response, or return nil for a success")
+	}
+	return withScope(RetryAfter(pause, err), scopedError{scope: ScopeRate})
 }
 
 // Impatient removes any requested delay from err, for tests that should not wait. The attempt

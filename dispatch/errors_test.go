@@ -51,7 +51,7 @@ func TestScopesOfFailure(t *testing.T) {
 			wantEqual(t, name+": delay", o.Delay, c.free)
 		}
 	}
-	if err := errors.Join(dispatch.Blocked(nil), dispatch.Overloaded(nil), dispatch.Throttled(time.Second, nil)); err != nil {
+	if err := errors.Join(dispatch.Blocked(nil), dispatch.Overloaded(nil)); err != nil {
 		t.Errorf("a wrapper turned nil into an error: %v", err)
 	}
 }
@@ -88,4 +88,21 @@ func TestRequestedRetriesAreSpreadToAThousandASecond(t *testing.T) {
 			wantEqual(t, "delay", d.Dispatch(t.Context(), 0, newEvent()).Delay, time.Minute+i*time.Millisecond)
 		}
 	})
+}
+
+func TestDelayWithoutAnErrorIsAPlainFailure(t *testing.T) {
+	t.Parallel()
+	for wrapper, errs := range map[string][]error{
+		"RetryAfter": {dispatch.RetryAfter(1, nil), dispatch.RetryAfter(time.Hour, dispatch.Unavailable(nil))},
+		"Throttled":  {dispatch.Throttled(-1, nil), dispatch.Throttled(0, nil), dispatch.Throttled(time.Hour, nil)},
+	} {
+		for _, err := range errs {
+			d := newDispatcher(t, dispatch.Config{Retry: oneMinute()})
+			subscribe(t, d, "mail", failWith(err))
+			out := d.Dispatch(t.Context(), 0, newEvent())
+			wantContains(t, "error", out.Error, "nil error to "+wrapper)
+			want := dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Minute, Error: out.Error, Ended: out.Ended}
+			wantEqual(t, "outcome of "+wrapper, out, want)
+		}
+	}
 }
