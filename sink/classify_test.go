@@ -118,8 +118,8 @@ func TestScopeOfAnswers(t *testing.T) {
 	t.Parallel()
 	w := newWebhook(t, WebhookConfig{URL: "http://127.0.0.1", Permanent: []int{413, 422}})
 	for want, statuses := range map[dispatch.Scope][]int{
-		dispatch.ScopeEvent: {400, 408, 422, 500}, dispatch.ScopeDestination: {403, 404, 410},
-		dispatch.ScopeRate: {429}, dispatch.ScopeReceiver: {301, 401, 405, 407, 502, 503, 504},
+		dispatch.ScopeEvent: {302, 303, 400, 408, 422, 500}, dispatch.ScopeDestination: {403, 404, 410},
+		dispatch.ScopeRate: {429}, dispatch.ScopeReceiver: {301, 307, 308, 401, 405, 407, 502, 503, 504},
 	} {
 		for _, status := range statuses {
 			if got := dispatch.ScopeOf(w.classify(response{status: status}, time.Now())); got != want {

@@ -89,6 +89,10 @@ func (r response) affectsAllEvents() bool {
 	switch r.status {
 	case http.StatusUnauthorized, http.StatusMethodNotAllowed, http.StatusBadGateway, http.StatusGatewayTimeout:
 		return true
+	case http.StatusFound, http.StatusSeeOther:
+		// A form handler or a script host answers like this after it has done the work. Attempts
+		// that do not count would repeat that work without end.
+		return false
 	default:
 		return r.isRedirect()
 	}
