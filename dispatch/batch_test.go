@@ -197,9 +197,8 @@ func TestBatchCall(t *testing.T) {
 		must(t, d.Subscribe("A", "s", new(broker), dispatch.Transactional()))
 		wantEqual(t, "outcomes", deliverBatch(t.Context(), d, "A"), []dispatch.Outcome{{Kind: dispatch.Delivered}})
 	})
-	inFakeTime(t, "runs inside a BatchWrapper, and bypasses other middleware", func(t *testing.T) {
+	inFakeTime(t, "runs inside a BatchWrapper", func(t *testing.T) {
 		d, seen := newObserved(t, dispatch.Config{})
-		d.Use(func(dispatch.Handler) dispatch.Handler { return failWith(errBoom) })
 		d.Use(aroundBatches(func(ctx context.Context, events []*event.Event, next dispatch.BatchFunc) error {
 			time.Sleep(time.Second)
 			return next(ctx, events)

@@ -16,17 +16,14 @@ func (s *subscription) applyMiddleware(middleware []Middleware) {
 		skipped := whySkipped(s.handler)
 		wrapper, wraps := s.handler.(BatchWrapper)
 
-		// Shared transactions never skip a middleware, which may select a tenant or check a
-		// permission. Nor do the batches of the brokers' sinks.
+		// No call skips a middleware, which may select a tenant or check a permission.
 		if skipped != nil && s.shared != nil {
 			s.shared.logOff(skipped)
 			s.shared = nil
 		}
 		if skipped != nil && s.batch != nil {
 			s.warnOfBatches(skipped)
-			if s.optionalBatches {
-				s.batch = nil
-			}
+			s.batch = nil
 		}
 
 		if wraps && s.batch != nil {
@@ -40,20 +37,11 @@ func (s *subscription) applyMiddleware(middleware []Middleware) {
 
 // warnOfBatches logs, once per subscriber, that a middleware cannot wrap its batches.
 func (s *subscription) warnOfBatches(reason error) {
-	type warning struct {
-		subscriber string
-		off        bool
+	_, logged := s.d.batchWarnings.LoadOrStore(s.name, true)
+	if !logged {
+		s.d.cfg.Log.Warn().Str("subscriber", s.d.logName(s.name)).Str("reason", reason.Error()).
+			Msg("batches_off: the handler gets single events, which is slower; to get batches back, let each middleware return an outbox.BatchWrapper, and pass each to Use separately")
 	}
-	_, logged := s.d.batchWarnings.LoadOrStore(warning{s.name, s.optionalBatches}, true)
-	if logged {
-		return
-	}
-	log := s.d.cfg.Log.With().Str("subscriber", s.d.logName(s.name)).Str("reason", reason.Error()).Logger()
-	if s.optionalBatches {
-		log.Warn().Msg("batches_off: the sink sends single events, which is slower; to get batches back, let each middleware return an outbox.BatchWrapper, and pass each to Use separately")
-		return
-	}
-	log.Warn().Msg("batches_bypass_middleware: calls of HandleBatch can skip a middleware; let each middleware return an outbox.BatchWrapper, and pass each to Use separately")
 }
 
 // whySkipped returns why a call for several events may skip the middleware that has returned

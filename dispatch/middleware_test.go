@@ -9,7 +9,6 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/batches"
 )
 
 // passBatches makes the struct that embeds it a [dispatch.BatchWrapper].
@@ -33,13 +32,8 @@ type funcWrapper dispatch.HandlerFunc
 func (f funcWrapper) Handle(ctx context.Context, e *event.Event) error   { return f(ctx, e) }
 func (funcWrapper) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc { return next }
 
-type brokerSink struct {
-	broker
-	_ batches.Optional
-}
-
 // Each pair of middleware is passed to Use separately, and as a chain.
-func TestSharingNeverSkipsMiddleware(t *testing.T) {
+func TestNoCallSkipsMiddleware(t *testing.T) {
 	type handler = dispatch.Handler
 	kinds := map[string]dispatch.Middleware{
 		"none":     func(next handler) handler { return next },
@@ -57,7 +51,6 @@ func TestSharingNeverSkipsMiddleware(t *testing.T) {
 		d := newDispatcher(t, dispatch.Config{Log: log.logger()})
 		subscribe(t, d, "ledger", succeed, dispatch.Transactional(), dispatch.WithSharedTx(new(struct{ dispatch.TxSharer })))
 		for _, eventType := range []string{"A", "B"} {
-			must(t, d.Subscribe(eventType, "sink", new(brokerSink)))
 			must(t, d.Subscribe(eventType, "own", new(broker)))
 		}
 		d.Use(middleware...)
@@ -65,11 +58,9 @@ func TestSharingNeverSkipsMiddleware(t *testing.T) {
 		warned := strings.Count(log.String(), "sharing_off") == 1
 		wantEqual(t, name+" shares transactions", shares, want)
 		wantEqual(t, name+" logs sharing_off once", warned, !want)
-		wantEqual(t, name+" leaves a sink its batches", d.TakesBatches(1, "B"), want)
-		wantEqual(t, name+" leaves a BatchHandler its batches", d.TakesBatches(2, "B"), true)
+		wantEqual(t, name+" leaves a BatchHandler its batches", d.TakesBatches(1, "B"), want)
 		once := map[bool]string{false: "warn"}[want]
 		wantEqual(t, name+" logs batches_off", log.levels(t, "batches_off"), once)
-		wantEqual(t, name+" logs batches_bypass_middleware", log.levels(t, "batches_bypass_middleware"), once)
 	}
 	for a, outer := range kinds {
 		for b, inner := range kinds {

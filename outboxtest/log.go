@@ -7,10 +7,10 @@ import (
 )
 
 // workerLog copies those lines of a worker's log to the test's log that concern the service's code:
-// why events run alone or skip a middleware, and which data gets lost.
+// why events run alone, and which data gets lost.
 type workerLog struct{ t testing.TB }
 
-var concernsService = regexp.MustCompile(`"(sharing_off|batch_split|batches_off|batches_bypass_middleware|envelope_members_ignored)`)
+var concernsService = regexp.MustCompile(`"(sharing_off|batch_split|batches_off|envelope_members_ignored)`)
 
 func (l workerLog) Write(line []byte) (int, error) {
 	if concernsService.Match(line) {

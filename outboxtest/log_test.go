@@ -29,18 +29,18 @@ type acceptsBatches struct{}
 func (acceptsBatches) Handle(context.Context, *outbox.Event) error        { return nil }
 func (acceptsBatches) HandleBatch(context.Context, []*outbox.Event) error { return nil }
 
-func TestDeliverLogsThatBatchesBypassAMiddleware(t *testing.T) {
+func TestDeliverLogsThatAMiddlewareTurnsBatchesOff(t *testing.T) {
 	t.Parallel()
 	plain := func(next outbox.Handler) outbox.Handler { return outbox.HandlerFunc(next.Handle) }
 	db := outboxtest.New(t, nil)
 	for want, middleware := range map[bool]outbox.Middleware{false: nil, true: plain} {
-		tb := &warnedTB{TB: t, text: "batches_bypass_middleware"}
+		tb := &warnedTB{TB: t, text: "batches_off"}
 		outboxtest.Group("billing").Deliver(tb, db, func(w *outbox.Worker) {
 			w.Use(middleware)
 			_ = w.Subscribe("Paid", "search", acceptsBatches{})
 		})
 		if got := tb.warned.Load(); got != want {
-			t.Errorf("warned = %t, want %t: only the service's middleware is bypassed", got, want)
+			t.Errorf("warned = %t, want %t: only the service's middleware turns them off", got, want)
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
 
@@ -21,11 +20,7 @@ func WithoutAggregateKey(s Sink) Sink {
 	if !ok {
 		return keyless{s}
 	}
-	wrapped := keylessBatches{keyless{s}, handler}
-	if batches.AreOptional(s) {
-		return keylessBroker{keylessBatches: wrapped}
-	}
-	return wrapped
+	return keylessBatches{keyless{s}, handler}
 }
 
 // keyless removes the aggregate key from each event. It is used by value, so that two wrappers of
@@ -67,10 +62,4 @@ func (k keylessBatches) HandleBatch(ctx context.Context, events []*event.Event) 
 		copy(events, stripped)
 	}
 	return err
-}
-
-// keylessBroker is keylessBatches for a broker's sink, whose batches never skip a middleware.
-type keylessBroker struct {
-	keylessBatches
-	_ batches.Optional
 }

@@ -72,8 +72,6 @@ func TestWithoutAggregateKeyAroundASinkThatSorts(t *testing.T) {
 	d, err := dispatch.New(dispatch.Config{})
 	expect.NoError(t, err)
 	expect.NoError(t, d.Subscribe("Paid", "own", sink.WithoutAggregateKey(reversing{})))
-	d.Use(func(next dispatch.Handler) dispatch.Handler { return dispatch.HandlerFunc(next.Handle) })
-	expect.MustEqual(t, "TakesBatches", d.TakesBatches(0, "Paid"), true, "a user's own sink keeps its batches")
 
 	events := []*event.Event{{ID: 1, Type: "Paid", AggregateType: "a"}, {ID: 2, Type: "Paid", AggregateType: "b"}}
 	d.DeliverBatch(t.Context(), 0, events, func(o []dispatch.Outcome) {

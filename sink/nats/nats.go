@@ -19,7 +19,6 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/internal/lib/repeats"
@@ -62,8 +61,6 @@ const (
 // duplicates by their Nats-Msg-Id. That header is the event's public id, except in a replay, in a
 // named group, and if another sink of the process publishes to the same stream.
 type natsSink struct {
-	_ batches.Optional
-
 	conn    *client.Conn
 	js      jetstream.JetStream
 	subject message.Template

@@ -16,7 +16,6 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
@@ -61,8 +60,6 @@ const (
 // rabbitSink publishes each event as a persistent message, and waits for the broker's confirmation.
 // A message that is not routed to any queue is an error.
 type rabbitSink struct {
-	_ batches.Optional
-
 	servers  []string
 	config   func() amqp.Config
 	exchange string

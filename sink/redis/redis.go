@@ -10,7 +10,6 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"
@@ -50,8 +49,6 @@ const (
 // field "data". The events of a batch that go to the same stream are added atomically, in one
 // MULTI.
 type redisSink struct {
-	_ batches.Optional
-
 	connector *connector
 	stream    message.Template
 	maxLen    int64

@@ -53,16 +53,15 @@ var promises = map[string]func(sc *scenario){
 			})
 		}}
 		sc.run()
-		warned := func(warning string, times int, arrived []int64) check {
+		warned := func(warning string, times int) check {
 			return func(t *testing.T, s *subscriber) {
-				s.wantArrived(t, arrived)
+				s.wantArrived(t, allBut(culprit))
 				expect.Equal(t, "warnings with "+warning, s.warnings(warning), times)
 			}
 		}
-		sc.holds(warned("middleware", 0, allBut(culprit)),
-			except(sharedTxs, "it gives up sharing for that", warned("sharing_off", 1, allBut(culprit))),
-			except(brokers, "it gives up batches for that", warned("batches_off", 1, allBut(culprit))),
-			except(batchHandlers, "it keeps its batches", warned("batches_bypass_middleware", 1, allEvents)))
+		sc.holds(warned("middleware", 0),
+			except(sharedTxs, "it gives up sharing for that", warned("sharing_off", 1)),
+			except(slices.Concat(batchHandlers, brokers), "it gives up batches for that", warned("batches_off", 1)))
 	},
 
 	"a BatchWrapper may sort and filter": func(sc *scenario) {
