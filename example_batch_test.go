@@ -21,9 +21,7 @@ func (x *Indexer) HandleBatch(ctx context.Context, events []*outbox.Event) error
 	}
 	var failures outbox.BatchError
 	for i, result := range results {
-		if result != nil {
-			failures.Fail(i, result)
-		}
+		failures.Fail(i, result) // nil records a success
 	}
 	return failures.Err() // nil if no event failed
 }

@@ -59,8 +59,8 @@ type BackPressured = dispatch.BackPressured
 // [dispatch.BatchHandler].
 type BatchHandler = dispatch.BatchHandler
 
-// BatchError reports which events of a batch a [BatchHandler] failed to deliver. See
-// [dispatch.BatchError].
+// BatchError reports which events of a batch a [BatchHandler] has delivered, and which have failed.
+// Any other event runs again. See [dispatch.BatchError].
 type BatchError = dispatch.BatchError
 
 // BatchWrapper is a handler that a [Middleware] returns in order to wrap batch calls too. When the

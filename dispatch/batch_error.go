@@ -11,7 +11,9 @@ import (
 	"github.com/outbox/outbox/internal/lib/batches"
 )
 
-// BatchError lists the events of a batch that were not delivered. The zero value is ready to use.
+// BatchError lists the results of a batch in which an event has failed. It confirms only the
+// successes that it lists. An event without a result runs again alone, and uses no attempt. The
+// zero value is ready to use.
 //
 // An index is a position in the slice that your function was given, as that slice is when the
 // function returns. So if you sort or filter it in place, do that before you call Fail. If you work
@@ -19,39 +21,76 @@ import (
 //
 // A BatchError that you get from a middleware's next function, or from a broker's sink, refers to
 // the slice that you passed there, and remembers those events. Return it as it is, or combine it
-// with other BatchErrors through errors.Join.
+// with other BatchErrors through errors.Join. An event is then delivered if each BatchError whose
+// slice has the event lists its success.
 //
-// If Handle returns a BatchError, it stands for its one error. So Handle can call HandleBatch.
+// If Handle returns a BatchError, it stands for its one result. So Handle can call HandleBatch.
 type BatchError struct {
-	failed  map[int]error
+	failed map[int]error
+	// The successes are the indexes below leading, and those in scattered. So a batch that succeeds
+	// in order needs no map.
+	leading   int
+	scattered map[int]bool
+
 	events  []*event.Event // the slice that the indexes refer to, if that is known
 	amended bool           // a failure was added whose index may refer to another slice
 }
 
-// Fail records that the event at index failed with err. A nil err is ignored.
+// Fail records the result of the event at index: a failure with err, or a success if err is nil. So
+// call it for every event that you have tried. If an event gets several results, as from several
+// receivers, all of its failures count.
 func (b *BatchError) Fail(index int, err error) {
+	ofSink, isOfSink := err.(batches.Result)
+	switch {
+	case isOfSink:
+		err = ofSink.Err
+		if b.events == nil {
+			b.events = slices.Clone(ofSink.Batch)
+		}
+	case b.events != nil && err == nil:
+		return // Only the author of the list knows what was delivered.
+	case b.events != nil:
+		b.amended = true
+	}
 	if err == nil {
-		return
-	}
-	if b.failed == nil {
-		b.failed = make(map[int]error)
-	}
-	ofSink, ok := err.(batches.Failure)
-	if !ok {
-		b.failed[index] = err
-		b.amended = b.events != nil
-		return
-	}
-	b.failed[index] = ofSink.Err
-	if b.events == nil {
-		b.events = slices.Clone(ofSink.Batch)
+		b.addSuccess(index)
+	} else {
+		b.addFailure(index, err)
 	}
 }
 
-// Of returns the error of the event at index, or nil if that event has not failed.
+func (b *BatchError) addSuccess(index int) {
+	if index == b.leading {
+		b.leading++
+		return
+	}
+	if b.scattered == nil {
+		b.scattered = make(map[int]bool)
+	}
+	b.scattered[index] = true
+}
+
+func (b *BatchError) addFailure(index int, err error) {
+	if b.failed == nil {
+		b.failed = make(map[int]error)
+	}
+	if earlier := b.failed[index]; earlier != nil && !errors.Is(err, earlier) {
+		err = errors.Join(earlier, err)
+	}
+	b.failed[index] = err
+}
+
+// listsSuccess reports whether a success was recorded at index. A failure there overrides it.
+func (b *BatchError) listsSuccess(index int) bool {
+	return 0 <= index && index < b.leading || b.scattered[index]
+}
+
+// Of returns the error of the event at index, or nil if no failure is listed for it.
 func (b *BatchError) Of(index int) error { return b.failed[index] }
 
-// Err returns b, or nil if no event has failed.
+// Err returns b, or nil if no event has failed. It does not know the size of the batch, and nil
+// confirms all events. So if you stop before an event has failed, for example at a deadline, list
+// that reason as the failure of the next event.
 func (b *BatchError) Err() error {
 	if len(b.failed) == 0 {
 		return nil
@@ -63,33 +102,80 @@ func (b *BatchError) Error() string {
 	return fmt.Sprintf("%d events of the batch were not delivered", len(b.failed))
 }
 
-// ofOneEvent returns the error of a call for one event, with the one error of its [BatchError] in
-// view. Wrappers around the BatchError stay the outermost.
+var errEmptyList = errors.New("the handler returned a BatchError without a result: list the event with Fail, or return nil for a success")
+
+// onlyResult returns the result that b stands for in a call for one event. That is b itself if it
+// lists several failures.
+func (b *BatchError) onlyResult() error {
+	if b == nil || len(b.failed) > 1 {
+		return b
+	}
+	for _, cause := range b.failed {
+		return ofOneEvent(cause)
+	}
+	if b.listsSuccess(0) {
+		return nil
+	}
+	return errEmptyList
+}
+
+// ofOneEvent returns the error of a call for one event, with the one result of each [BatchError] in
+// view. Wrappers around a BatchError stay the outermost.
 func ofOneEvent(err error) error {
-	list, ok := errors.AsType[*BatchError](err)
-	if !ok || list == nil || len(list.failed) > 1 {
+	if !hasBatchError(err) {
 		return err
 	}
-	for _, cause := range list.failed {
-		return &oneEventError{err: err, list: list, cause: cause}
+	one := &oneEventError{err: err}
+	one.resolved = one.resolve(err)
+	if one.resolved != nil {
+		return one
 	}
-	if err == error(list) {
+	if _, onlySuccess := err.(*BatchError); onlySuccess {
 		return nil
 	}
 	return err
 }
 
-// oneEventError is err, which contains list, whose only error is cause.
+func hasBatchError(err error) bool {
+	_, found := errors.AsType[*BatchError](err)
+	return found
+}
+
+// oneEventError is the error of a call for one event that contains a [BatchError].
 type oneEventError struct {
-	err, cause error
-	list       *BatchError
+	err      error
+	resolved error         // err with each BatchError replaced by its result
+	lists    []*BatchError // those that have a failure as their result
+}
+
+func (e *oneEventError) resolve(err error) error {
+	switch inner := err.(type) {
+	case *oneEventError:
+		return inner.resolved
+	case *translatedError:
+		return errors.Join(e.resolve(inner.error), inner.list.onlyResult())
+	case *BatchError:
+		result := inner.onlyResult()
+		if result != nil && result != err {
+			e.lists = append(e.lists, inner)
+		}
+		return result
+	}
+	if !hasBatchError(err) {
+		return err
+	}
+	return rewrap(err, e.resolve)
 }
 
 func (e *oneEventError) Error() string {
-	return strings.Replace(e.err.Error(), e.list.Error(), e.cause.Error(), 1)
+	text := e.err.Error()
+	for _, list := range e.lists {
+		text = strings.Replace(text, list.Error(), list.onlyResult().Error(), 1)
+	}
+	return text
 }
 
-func (e *oneEventError) Unwrap() []error { return []error{e.err, e.cause} }
+func (e *oneEventError) Unwrap() []error { return []error{e.err, e.resolved} }
 
 // singleCalls shows middleware the one error of a [BatchError] that a handler's Handle returns.
 type singleCalls struct{ Handler }

@@ -14,6 +14,9 @@ import (
 // unknown.
 var errOvertaken = errors.New("the batch was reordered, and a later event of the aggregate has failed first")
 
+// errUnlisted is the failure of an event for which a [BatchError] lists no result.
+var errUnlisted = errors.New("the batch's BatchError lists no result for this event")
+
 // isolate gives f its own slice to sort or filter, and translates the indexes of its [BatchError]
 // for the caller. It stands around the handler and around each middleware.
 func isolate(f BatchFunc) BatchFunc {
@@ -35,6 +38,14 @@ func isolate(f BatchFunc) BatchFunc {
 				return unclear
 			}
 		}
+		for i := range events {
+			if translated.Of(i) == nil && !translated.listsSuccess(i) {
+				translated.Fail(i, errUnlisted)
+			}
+		}
+		if translated.Err() == nil {
+			return nil
+		}
 		translated.events = slices.Clone(events)
 		if err == error(lists[0]) {
 			return translated
@@ -43,7 +54,7 @@ func isolate(f BatchFunc) BatchFunc {
 	}
 }
 
-// translate records the failures of b in result, at their events' positions in events. Unless b
+// translate records the results of b in result, at their events' positions in events. Unless b
 // knows its events, its indexes refer to lent. The error says why a failure matches no event.
 func (b *BatchError) translate(lent, events []*event.Event, result *BatchError) error {
 	indexed := b.events
@@ -69,6 +80,10 @@ func (b *BatchError) translate(lent, events []*event.Event, result *BatchError) 
 			continue
 		}
 		seen[at] = true
+		if err == nil && !b.listsSuccess(i) {
+			result.Fail(at, errUnlisted) // even if another list has a success, from another receiver
+			continue
+		}
 		key := aggregateOf(events[at])
 		first, stopped := firstFailure[key]
 		switch {

@@ -29,13 +29,16 @@ func lastAttempt(t *testing.T, events []*event.Event, h dispatch.Handler, middle
 	return outcomes
 }
 
-// rejecting is a handler that lists the events with these ids as failed.
+// rejecting is a handler that lists the events with these ids as failed, and the others as
+// delivered.
 func rejecting(ids ...int64) batchFunc {
 	return func(_ context.Context, events []*event.Event) error {
 		var failed dispatch.BatchError
 		for i, e := range events {
 			if slices.Contains(ids, e.ID) {
 				failed.Fail(i, errBoom)
+			} else {
+				failed.Fail(i, nil)
 			}
 		}
 		return failed.Err()
@@ -102,15 +105,18 @@ func TestFailureThatNamesNoEvent(t *testing.T) {
 func TestResultsFollowTheirEvents(t *testing.T) {
 	t.Parallel()
 	type events = []*event.Event
-	const exact = "delivered dead dead delivered"
+	const (
+		exact        = "delivered dead dead delivered"
+		withoutFirst = "retry dead dead delivered" // Event 1 has no result.
+	)
 	for name, tc := range map[string]struct {
 		want       string
 		middleware interceptor
 	}{
-		"wraps the error": {exact, func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+		"wraps the error": {withoutFirst, func(ctx context.Context, list events, next dispatch.BatchFunc) error {
 			return fmt.Errorf("bulk: %w", next(ctx, list[1:]))
 		}},
-		"reuses its buffer": {exact, func(ctx context.Context, list events, next dispatch.BatchFunc) (err error) {
+		"reuses its buffer": {"retry dead dead retry", func(ctx context.Context, list events, next dispatch.BatchFunc) (err error) {
 			buffer := make(events, 1)
 			for _, e := range list {
 				buffer[0] = e
@@ -118,16 +124,30 @@ func TestResultsFollowTheirEvents(t *testing.T) {
 			}
 			return err
 		}},
-		"replaces the context": {exact, func(_ context.Context, list events, next dispatch.BatchFunc) error {
+		"replaces the context": {withoutFirst, func(_ context.Context, list events, next dispatch.BatchFunc) error {
 			return next(context.Background(), list[1:])
 		}},
-		"translates the indexes itself": {exact, func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+		"translates the indexes itself": {withoutFirst, func(ctx context.Context, list events, next dispatch.BatchFunc) error {
 			inner, _ := errors.AsType[*dispatch.BatchError](next(ctx, list[1:]))
 			var failed dispatch.BatchError
 			for i := range list[1:] {
 				failed.Fail(i+1, inner.Of(i))
 			}
 			return failed.Err()
+		}},
+		"sorts a copy": {exact, func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+			return next(ctx, slices.Concat(list[2:], list[:2]))
+		}},
+		"splits the batch": {exact, func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+			return errors.Join(next(ctx, list[:2]), next(ctx, list[2:]))
+		}},
+		"returns after its first part": {"delivered dead retry retry", func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+			return next(ctx, list[:2])
+		}},
+		"adds a success of either slice": {"delivered dead retry retry", func(ctx context.Context, list events, next dispatch.BatchFunc) error {
+			failed, _ := errors.AsType[*dispatch.BatchError](next(ctx, list[:2]))
+			failed.Fail(2, nil)
+			return failed
 		}},
 		"adds a failure": {"dead dead dead delivered", func(ctx context.Context, list events, next dispatch.BatchFunc) error {
 			failed, _ := errors.AsType[*dispatch.BatchError](next(ctx, list))
@@ -166,7 +186,7 @@ func TestResultsFollowTheirEvents(t *testing.T) {
 		filtering := batchFunc(func(ctx context.Context, list events) error {
 			return rejecting(4)(ctx, append(list[:0], list[2:]...))
 		})
-		wantEqual(t, "outcomes", kindsOf(lastAttempt(t, list, filtering)), "delivered delivered delivered dead")
+		wantEqual(t, "outcomes", kindsOf(lastAttempt(t, list, filtering)), "retry retry delivered dead")
 	})
 }
 
@@ -212,7 +232,82 @@ func TestBatchErrorOfASingleCall(t *testing.T) {
 		})
 		wantEqual(t, "errors.Is finds the error", errors.Is(seen, errBoom), true)
 	})
-	inFakeTime(t, "is a success if it is empty, as in a batch", func(t *testing.T) {
-		wantEqual(t, "outcome", outcomeOf(t, returning(new(dispatch.BatchError))).Kind, dispatch.Delivered)
+	inFakeTime(t, "is a success only if it lists one, as in a batch", func(t *testing.T) {
+		out := outcomeOf(t, returning(resultsOf()))
+		wantEqual(t, "an empty list uses an attempt", out.Kind == dispatch.Retry && !out.Free, true)
+		wantContains(t, "error", out.Error, "BatchError without a result")
+		wantEqual(t, "outcome", outcomeOf(t, returning(resultsOf(nil))).Kind, dispatch.Delivered)
 	})
+}
+
+// resultsOf returns a BatchError with the results of the first events.
+func resultsOf(results ...error) *dispatch.BatchError {
+	var list dispatch.BatchError
+	for i, err := range results {
+		list.Fail(i, err)
+	}
+	return &list
+}
+
+// Each event has one attempt, so "retry" shows that it has used none.
+func TestBatchErrorConfirmsOnlyWhatItLists(t *testing.T) {
+	t.Parallel()
+	backwards := resultsOf()
+	backwards.Fail(3, nil)
+	backwards.Fail(2, errBoom)
+	backwards.Fail(0, nil)
+	for name, tc := range map[string]struct {
+		err  error
+		want string
+	}{
+		"all results":              {resultsOf(nil, errBoom, nil, nil), "delivered dead delivered delivered"},
+		"a stop at a failure":      {resultsOf(nil, errBoom), "delivered dead retry retry"},
+		"only a failure":           {listing(1, errBoom), "retry dead retry retry"},
+		"only some successes":      {resultsOf(nil, nil), "delivered delivered retry retry"},
+		"all successes":            {resultsOf(nil, nil, nil, nil), "delivered delivered delivered delivered"},
+		"nothing":                  {resultsOf(), "retry retry retry retry"},
+		"results out of order":     {backwards, "delivered retry dead delivered"},
+		"a wrapped list":           {dispatch.Undeliverable(resultsOf(nil, errBoom)), "delivered dead retry retry"},
+		"two receivers":            {errors.Join(resultsOf(nil, errBoom, nil, nil), resultsOf(errBoom, nil, nil, nil)), "dead dead delivered delivered"},
+		"two receivers, one stops": {errors.Join(resultsOf(nil, nil, errBoom, nil), resultsOf(nil, errBoom)), "delivered dead retry retry"},
+	} {
+		inFakeTime(t, name, func(t *testing.T) {
+			passing := aroundBatches(func(ctx context.Context, list []*event.Event, next dispatch.BatchFunc) error { return next(ctx, list) })
+			for _, middleware := range []dispatch.Middleware{nil, passing} {
+				outcomes := lastAttempt(t, newEvents(4), &refusing{tc.err}, middleware)
+				wantEqual(t, "outcomes", kindsOf(outcomes), tc.want)
+				for _, o := range outcomes {
+					wantEqual(t, "runs alone at once", o.Free && o.OfBatch && o.Delay == 0, o.Kind == dispatch.Retry)
+				}
+			}
+		})
+	}
+	inFakeTime(t, "a failure at the index of a copy loses no event", func(t *testing.T) {
+		copying := batchFunc(func(_ context.Context, list []*event.Event) error {
+			return listing(slices.Index(slices.Concat(list[2:], list[:2]), list[2]), errBoom)
+		})
+		wantEqual(t, "outcomes", kindsOf(lastAttempt(t, newEvents(3), copying)), "dead retry retry")
+	})
+	inFakeTime(t, "an event without a result holds its aggregate", func(t *testing.T) {
+		list := newEvents(4)
+		list[3].AggregateID = list[1].AggregateID
+		wantEqual(t, "outcomes", kindsOf(lastAttempt(t, list, &refusing{backwards})), "delivered retry dead untouched")
+	})
+	inFakeTime(t, "an event without a result uses no attempt in a batch of one", func(t *testing.T) {
+		wantEqual(t, "outcome", kindsOf(lastAttempt(t, newEvents(1), &refusing{resultsOf()})), "retry")
+	})
+}
+
+// This test is not parallel, because it counts allocations.
+func TestSuccessesCostNoAllocation(t *testing.T) {
+	var list dispatch.BatchError
+	next := 0
+	allocations := testing.AllocsPerRun(10, func() {
+		for range 500 {
+			list.Fail(next, nil)
+			next++
+		}
+	})
+	wantEqual(t, "allocations", allocations, 0)
+	wantEqual(t, "error", list.Err(), nil)
 }

@@ -143,9 +143,9 @@ func TestFailureInABatchHoldsBackItsAggregate(t *testing.T) {
 		ofBatch bool
 	}{
 		{"nothing fails", nil, "delivered delivered delivered delivered delivered", []int64{4, 5}, false},
-		{"event 1 fails", listing(0, errBoom), "retry untouched delivered untouched delivered", []int64{5}, false},
-		{"event 2 is dead", listing(1, dispatch.Permanent(errBoom)), "delivered dead delivered untouched delivered", []int64{5}, false},
-		{"another aggregate fails", listing(2, errBoom), "delivered delivered retry delivered delivered", []int64{4, 5}, false},
+		{"event 1 fails", resultsOf(errBoom, nil, nil), "retry untouched delivered untouched delivered", []int64{5}, false},
+		{"event 2 is dead", resultsOf(nil, dispatch.Permanent(errBoom), nil), "delivered dead delivered untouched delivered", []int64{5}, false},
+		{"another aggregate fails", resultsOf(nil, nil, errBoom), "delivered delivered retry delivered delivered", []int64{4, 5}, false},
 		{"the whole call fails", errBoom, "retry untouched retry untouched delivered", []int64{5}, true},
 		{"the receiver fails", dispatch.Unavailable(errBoom), "retry untouched retry untouched delivered", []int64{5}, false},
 	} {
@@ -169,7 +169,7 @@ func TestFailureInABatchHoldsBackItsAggregate(t *testing.T) {
 	}
 }
 
-func TestBatchErrorIgnoresNil(t *testing.T) {
+func TestSuccessOverridesNoFailure(t *testing.T) {
 	t.Parallel()
 	var failed dispatch.BatchError
 	failed.Fail(0, nil)

@@ -16,6 +16,11 @@ import (
 //
 // backoff.Permanent from github.com/cenkalti/backoff/v4 has the same effect. Both are detected
 // through wrapping and errors.Join, and take precedence over [RetryAfter]. Permanent(nil) is nil.
+//
+// If one error has several wrappers, in any order, Permanent takes precedence. So a handler can
+// give up on an [Unavailable] receiver with Permanent(err). But errors.Join combines separate
+// failures. If one that is not permanent blames the receiver, as [Unavailable], [Throttled],
+// [Blocked] and a network error do, then that one decides, and the event is retried.
 func Permanent(err error) error {
 	if err == nil {
 		return nil
@@ -120,7 +125,7 @@ func Impatient(err error) error {
 		return nil
 	}
 	plain := errors.New(err.Error())
-	if permanent, _ := isPermanent(err); permanent {
+	if classifyError(err).verdict == ResultPermanent {
 		return Undeliverable(plain)
 	}
 	return plain
@@ -144,7 +149,7 @@ const (
 )
 
 // ScopeOf returns the scope of a handler's error. The outermost wrapper decides, except that
-// [Permanent] takes precedence over all others.
+// [Permanent] takes precedence over the other wrappers of the same failure.
 func ScopeOf(err error) Scope { return classifyError(err).scope }
 
 type scopedError struct {

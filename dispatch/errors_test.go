@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
+
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 )
@@ -103,6 +105,66 @@ func TestDelayWithoutAnErrorIsAPlainFailure(t *testing.T) {
 			wantContains(t, "error", out.Error, "nil error to "+wrapper)
 			want := dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Minute, Error: out.Error, Ended: out.Ended}
 			wantEqual(t, "outcome of "+wrapper, out, want)
+		}
+	}
+}
+
+func TestPermanentFailureBesideAnOutage(t *testing.T) {
+	t.Parallel()
+	type wrapper = func(error) error
+	finals := map[string]wrapper{"Permanent": dispatch.Permanent, "Undeliverable": dispatch.Undeliverable, "backoff.Permanent": backoff.Permanent}
+	outages := map[string]wrapper{
+		"Unavailable":        dispatch.Unavailable,
+		"Blocked":            dispatch.Blocked,
+		"Overloaded":         dispatch.Overloaded,
+		"PerhapsUnavailable": dispatch.PerhapsUnavailable,
+		"Throttled":          func(err error) error { return dispatch.Throttled(time.Hour, err) },
+		"a network error":    func(err error) error { return &net.OpError{Op: "dial", Err: errBoom} },
+	}
+	// outcomesOf returns the outcomes of err from Handle, in a BatchError there, and in a batch.
+	outcomesOf := func(err error) (outcomes []dispatch.Outcome) {
+		for i, answer := range []error{err, listing(0, err), listing(0, err), err} {
+			d := newDispatcher(t, dispatch.Config{Retry: oneMinute()})
+			must(t, d.Subscribe(eventType, "s", &refusing{answer}))
+			var out dispatch.Outcome
+			if i < 2 {
+				out = d.Dispatch(t.Context(), 0, newEvent())
+			} else {
+				out = deliverBatch(t.Context(), d, eventType)[0]
+			}
+			out.Error = ""
+			out.Ended = time.Time{}
+			outcomes = append(outcomes, out)
+		}
+		return outcomes
+	}
+	for a, final := range finals {
+		for b, outage := range outages {
+			rejected := final(errors.New("rejected"))
+			away := outage(errBoom)
+			twice := resultsOf(away)
+			twice.Fail(0, rejected)
+			for shape, err := range map[string]error{
+				"joined":                  errors.Join(rejected, away),
+				"joined in reverse":       errors.Join(away, rejected),
+				"in one text":             fmt.Errorf("%w, and %w", rejected, away),
+				"joined deep":             fmt.Errorf("send: %w", errors.Join(errBoom, errors.Join(rejected), fmt.Errorf("b: %w", away))),
+				"around a join":           outage(errors.Join(rejected, errBoom)),
+				"beside one given up":     errors.Join(final(dispatch.Throttled(time.Minute, errBoom)), away),
+				"in two lists":            errors.Join(listing(0, rejected), listing(0, away)),
+				"in two lists in reverse": errors.Join(listing(0, away), listing(0, rejected)),
+				"beside a list":           errors.Join(rejected, listing(0, away)),
+				"listed twice":            twice,
+			} {
+				what := a + " and " + b + ", " + shape
+				wantEqual(t, what, outcomesOf(err), outcomesOf(away))
+				wantEqual(t, what+", in outboxtest", outcomesOf(dispatch.Impatient(err))[0].Kind, dispatch.Retry)
+			}
+			wantEqual(t, a+" around "+b, kindsOf(outcomesOf(final(away))), "dead dead dead dead")
+			wantEqual(t, a+" around a join with "+b, kindsOf(outcomesOf(final(errors.Join(errBoom, away)))), "dead dead dead dead")
+			if b != "a network error" {
+				wantEqual(t, b+" around "+a, kindsOf(outcomesOf(outage(rejected))), "dead dead dead dead")
+			}
 		}
 	}
 }

@@ -28,6 +28,8 @@ func (b *broker) HandleBatch(_ context.Context, events []*event.Event) error {
 		b.got = append(b.got, e.ID)
 		if e.Version == 2 {
 			failed.Fail(i, errBoom)
+		} else {
+			failed.Fail(i, nil)
 		}
 	}
 	return failed.Err()

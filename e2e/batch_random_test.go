@@ -21,8 +21,9 @@ import (
 
 var batchSeeds = flag.Uint64("batch-seeds", 4, "the number of seeds of TestRandomBatches")
 
-// TestRandomBatches lets handlers and middleware sort, filter, copy, split and fail batches at
-// random. Each event has one attempt. After one Drain, each must have met exactly its own fate.
+// TestRandomBatches lets handlers and middleware sort, filter, copy, split, abandon and fail
+// batches at random. Each event has one attempt. After one Drain, each must have met exactly its
+// own fate.
 func TestRandomBatches(t *testing.T) {
 	t.Parallel()
 	const (
@@ -139,7 +140,12 @@ func (s *randomStack) sift(layer int, events []*outbox.Event) (passed []*outbox.
 
 	var failed outbox.BatchError
 	stopped := map[uuid.UUID]bool{}
+	listsSuccesses := layer == 0 && s.draw(4) > 0
+	stopsEarly := s.draw(4) == 0
 	for i, e := range events {
+		if stopsEarly && len(stopped) > 0 {
+			break
+		}
 		switch f := s.fates[e.ID]; {
 		case stopped[e.AggregateID]:
 		case f.layer == layer && f.rejection != nil:
@@ -149,6 +155,9 @@ func (s *randomStack) sift(layer int, events []*outbox.Event) (passed []*outbox.
 			passed = append(passed, new(*e))
 		default:
 			passed = append(passed, e)
+		}
+		if listsSuccesses && !stopped[e.AggregateID] {
+			failed.Fail(i, nil)
 		}
 	}
 	return passed, failed.Err()
@@ -186,6 +195,9 @@ func (m randomMiddleware) WrapBatch(next dispatch.BatchFunc) dispatch.BatchFunc 
 		}
 		half := m.stack.draw(len(passed) + 1)
 		err = errors.Join(err, next(ctx, passed[:half]))
+		if err != nil && m.stack.draw(2) == 0 {
+			return err
+		}
 		return errors.Join(err, next(ctx, passed[half:]))
 	}
 }

@@ -68,6 +68,7 @@ func TestBatches(t *testing.T) {
 									stopped[e.AggregateID] = true
 								} else if !stopped[e.AggregateID] {
 									g.take("broker", e)
+									some.Fail(i, nil)
 								}
 							}
 							return some.Err()

@@ -64,6 +64,7 @@ func (reversing) HandleBatch(_ context.Context, events []*event.Event) error {
 	slices.Reverse(events)
 	var failed dispatch.BatchError
 	failed.Fail(0, errors.New("rejected"))
+	failed.Fail(1, nil)
 	return failed.Err()
 }
 

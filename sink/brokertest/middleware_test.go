@@ -76,6 +76,7 @@ func TestSinkNamesTheEventsOfAPartialBatch(t *testing.T) {
 	}
 	d.DeliverBatch(t.Context(), 0, events, func(o []dispatch.Outcome) {
 		kinds := []dispatch.Kind{o[0].Kind, o[1].Kind, o[2].Kind}
-		expect.List(t, "outcomes", kinds, []dispatch.Kind{dispatch.Delivered, dispatch.Delivered, dispatch.Retry})
+		expect.List(t, "outcomes", kinds, []dispatch.Kind{dispatch.Retry, dispatch.Delivered, dispatch.Retry})
+		expect.List(t, "without a result", []bool{o[0].OfBatch, o[2].OfBatch}, []bool{true, false})
 	})
 }

@@ -2,13 +2,17 @@
 // in the API of either.
 package batches
 
-import "github.com/outbox/outbox/event"
+import (
+	"fmt"
 
-// Failure tells dispatch.BatchError.Fail which slice its index refers to. Only Err is recorded as
-// the event's error.
-type Failure struct {
+	"github.com/outbox/outbox/event"
+)
+
+// Result tells dispatch.BatchError.Fail which slice its index refers to. Only Err is recorded as
+// the event's result, and nil is a success.
+type Result struct {
 	Batch []*event.Event
 	Err   error
 }
 
-func (f Failure) Error() string { return f.Err.Error() }
+func (r Result) Error() string { return fmt.Sprint(r.Err) }

@@ -2,6 +2,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/internal/lib/handlerctx"
+	"github.com/outbox/outbox/sink/message"
 )
 
 const (
@@ -65,15 +67,27 @@ func (w *Watch) One(ctx context.Context, e *event.Event, send Send) error {
 
 // Batch delivers events through send. It implements a sink's HandleBatch.
 func (w *Watch) Batch(ctx context.Context, events []*event.Event, send Send) error {
-	return w.run(ctx, func(ctx context.Context) error {
-		var failed dispatch.BatchError
-		for i, err := range send(ctx, events) {
-			if err != nil { // A handler around the sink may have sorted or filtered these events.
-				failed.Fail(i, batches.Failure{Batch: events, Err: err})
+	return w.run(ctx, func(ctx context.Context) error { return listResults(events, send(ctx, events)) })
+}
+
+// listResults returns the results of a [Send] as a [dispatch.BatchError], or nil if all events were
+// delivered. It lists no success behind an aggregate's failure, because that event may be unsent.
+func listResults(events []*event.Event, errs []error) error {
+	if cmp.Or(errs...) == nil {
+		return nil
+	}
+	var results dispatch.BatchError
+	for _, run := range message.Runs(events) {
+		stopped := false
+		for _, i := range run {
+			stopped = stopped || errs[i] != nil
+			if errs[i] != nil || !stopped {
+				// A handler around the sink may have sorted or filtered these events.
+				results.Fail(i, batches.Result{Batch: events, Err: errs[i]})
 			}
 		}
-		return failed.Err()
-	})
+	}
+	return results.Err()
 }
 
 func (w *Watch) run(ctx context.Context, deliver func(context.Context) error) error {

@@ -2,12 +2,16 @@ package broker
 
 import (
 	"context"
+	"errors"
+	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/lib/batches"
 	"github.com/outbox/outbox/internal/lib/handlerctx"
 )
 
@@ -39,4 +43,23 @@ func TestPanicOfAClient(t *testing.T) {
 	if err == nil || err.Error() != "panic: client" {
 		t.Error(err)
 	}
+}
+
+// Events 0, 2 and 3 have one aggregate. The sink stops that aggregate at event 2.
+func TestBatchListsOnlyWhatWasSent(t *testing.T) {
+	events := []*event.Event{{AggregateType: "a"}, {AggregateType: "b"}, {AggregateType: "a"}, {AggregateType: "a"}}
+	for i, e := range events {
+		e.ID = int64(i)
+	}
+	errs := make([]error, len(events))
+	expect.NoError(t, listResults(events, errs))
+	allocations := testing.AllocsPerRun(10, func() { _ = listResults(events, errs) })
+	expect.Equal(t, "allocations without a failure", allocations, 0)
+
+	errs[2] = errors.New("rejected")
+	var want dispatch.BatchError
+	for i := range 3 {
+		want.Fail(i, batches.Result{Batch: events, Err: errs[i]})
+	}
+	expect.Equal(t, "lists the first three events", reflect.DeepEqual(listResults(events, errs), &want), true)
 }

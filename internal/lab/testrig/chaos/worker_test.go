@@ -200,6 +200,8 @@ func (f forwarder) HandleBatch(ctx context.Context, events []*outbox.Event) erro
 			failed.Fail(i, outbox.Unavailable(err))
 		case Refused:
 			failed.Fail(i, dispatch.Undeliverable(err))
+		default:
+			failed.Fail(i, nil)
 		}
 	}
 	return failed.Err()
