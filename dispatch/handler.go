@@ -24,7 +24,9 @@ type HandlerFunc func(ctx context.Context, e *event.Event) error
 func (f HandlerFunc) Handle(ctx context.Context, e *event.Event) error { return f(ctx, e) }
 
 // Middleware wraps every subscriber's handler, for example to add logging, tracing or metrics. The
-// handler that it returns runs inside the subscriber's timeout and panic recovery.
+// handler that it returns runs inside the subscriber's timeout and panic recovery. It may skip the
+// next handler, or call it again. If it returns nil although its last call of the next handler has
+// panicked, the attempt fails.
 //
 // The function itself is called once per subscription, when the registration is frozen (see
 // [Dispatcher]). Use [SubscriberOf] to get the subscriber's name. Middleware sees batches only if

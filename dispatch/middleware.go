@@ -12,9 +12,11 @@ var errMiddleware = errors.New("a middleware does not return a BatchWrapper")
 // applyMiddleware wraps the single calls, the batches and the shared transactions of s.
 func (s *subscription) applyMiddleware(middleware []Middleware) {
 	for _, m := range slices.Backward(middleware) {
-		s.handler = m(namedHandler{s.handler, s.name})
-		skipped := whySkipped(s.handler)
-		wrapper, wraps := s.handler.(BatchWrapper)
+		crashed := new(crashes)
+		wrapped := m(namedHandler{crashed.watch(s.handler), s.name})
+		skipped := whySkipped(wrapped)
+		wrapper, wraps := wrapped.(BatchWrapper)
+		s.handler = crashed.report(wrapped)
 
 		// No call skips a middleware, which may select a tenant or check a permission.
 		if skipped != nil && s.shared != nil {
@@ -27,9 +29,9 @@ func (s *subscription) applyMiddleware(middleware []Middleware) {
 		}
 
 		if wraps && s.batch != nil {
-			s.batch = isolate(wrapper.WrapBatch(s.batch))
+			s.batch = crashed.reportBatch(isolate(wrapper.WrapBatch(crashed.watchBatch(s.batch))))
 		}
-		if wraps && s.shared != nil {
+		if wraps && s.shared != nil { // Only its commit delivers events, so no crash can be hidden.
 			s.callShared = wrapper.WrapBatch(s.callShared)
 		}
 	}

@@ -64,6 +64,19 @@ var promises = map[string]func(sc *scenario){
 			except(slices.Concat(batchHandlers, brokers), "it gives up batches for that", warned("batches_off", 1)))
 	},
 
+	"a middleware cannot hide a panic": func(sc *scenario) {
+		sc.middleware = []outbox.Middleware{func(next outbox.Handler) outbox.Handler {
+			return wrapper{next, func(ctx context.Context, events []*outbox.Event, next dispatch.BatchFunc) error {
+				defer func() { _ = recover() }()
+				return next(ctx, events)
+			}}
+		}}
+		sc.config.MaxAttempts = 1
+		sc.failCulprit(always, func() error { panic(errNo) })
+		sc.run()
+		sc.holds(culpritDiesOf("a middleware hid that"))
+	},
+
 	"a BatchWrapper may sort and filter": func(sc *scenario) {
 		const filtered = 7
 		sc.middleware = []outbox.Middleware{func(next outbox.Handler) outbox.Handler {
@@ -227,6 +240,30 @@ var promises = map[string]func(sc *scenario){
 	"Overloaded uses no attempt":         isFree(dispatch.Overloaded(errNo)),
 	"Blocked uses no attempt":            isFree(outbox.Blocked(outbox.RetryAfter(time.Second, errNo))),
 
+	"an outage outweighs a joined rejection": isFree(errors.Join(outbox.Undeliverable(errNo), outbox.Unavailable(errNo))),
+
+	"a delay without an error uses an attempt": func(sc *scenario) {
+		sc.config.MaxAttempts = 2
+		sc.failCulprit(always, func() error { return outbox.RetryAfter(time.Hour, nil) })
+		sc.run()
+		sc.holds(culpritDiesOf("nil error to RetryAfter"))
+	},
+
+	"a batch that stops at a failure loses nothing": func(sc *scenario) {
+		sc.config.MaxAttempts = 1
+		sc.middleware = []outbox.Middleware{func(next outbox.Handler) outbox.Handler {
+			return wrapper{next, func(ctx context.Context, events []*outbox.Event, next dispatch.BatchFunc) error {
+				if at := slices.IndexFunc(events, func(e *outbox.Event) bool { return e.ID == culprit }); at >= 0 {
+					events = events[:at+1]
+				}
+				return next(ctx, events)
+			}}
+		}}
+		sc.failCulprit(always, func() error { return errNo })
+		sc.run()
+		sc.holds(culpritDiesOf(errNo.Error()))
+	},
+
 	// Data
 
 	"old data is lifted": func(sc *scenario) {
@@ -343,6 +380,14 @@ func isFree(err error) func(*scenario) {
 		sc.failCulprit(2, func() error { return err })
 		sc.run()
 		sc.holds(allArrive)
+	}
+}
+
+// culpritDiesOf checks that only the culprit has failed, with text in its error.
+func culpritDiesOf(text string) check {
+	return func(t *testing.T, s *subscriber) {
+		s.wantArrived(t, allBut(culprit))
+		expect.List(t, "dead letters", s.failures(t, "dead AND last_error LIKE '%"+text+"%'"), []int64{culprit})
 	}
 }
 
