@@ -81,6 +81,9 @@ func (s *Stdout) Subscriber() string { return "stdout" }
 // Handle writes e, and returns nil once the whole line is written. If ctx ends first, Handle
 // returns an error that wraps the context's error. A write in progress continues in the background.
 func (s *Stdout) Handle(ctx context.Context, e *event.Event) error {
+	if err := cloudevent.CheckAttributes(e); err != nil {
+		return err
+	}
 	line := append(cloudevent.Append(nil, s.source, e), '\n')
 
 	select {

@@ -204,6 +204,9 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 // Handle posts e, and classifies a failure as described at [Webhook]. If ctx ends first, Handle
 // returns an error that wraps the context's error.
 func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
+	if err := w.checkAttributes(e); err != nil {
+		return err
+	}
 	pool := w.connections.acquire()
 	failed := true // stays true if the transport panics
 	defer func() { w.connections.release(pool, failed) }()
@@ -257,6 +260,13 @@ func (w *Webhook) post(ctx context.Context, transport http.RoundTripper, e *even
 
 // binaryHeaders names the HTTP headers that carry attributes in the CloudEvents binary mode.
 var binaryHeaders = cloudevent.NewHeaders("ce-")
+
+func (w *Webhook) checkAttributes(e *event.Event) error {
+	if w.structured {
+		return cloudevent.CheckAttributes(e)
+	}
+	return binaryHeaders.CheckAttributes(e)
+}
 
 // request builds and signs the request for e.
 func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, error) {

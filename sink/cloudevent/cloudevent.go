@@ -29,7 +29,8 @@
 //
 // The publisher's own attributes come before the data, as extensions. So do the dataschema and the
 // extensions of an event that was received from another service. If such an event's data is binary,
-// it keeps its datacontenttype, and has data_base64 instead of data.
+// it keeps its datacontenttype, and has data_base64 instead of data. Attributes that CloudEvents
+// does not allow are omitted, so a sink calls [CheckAttributes] first.
 //
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md and
 // https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/formats/json-format.md

@@ -62,7 +62,6 @@ func binaryData(e *event.Event) (contentType string, body []byte, ok bool) {
 // It skips attributes that CloudEvents does not allow, and an aggregatekey that equals key, the
 // event's own aggregate key.
 func relayed(a event.Attributes, key string) iter.Seq2[string, json.RawMessage] {
-	forbidden := func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') }
 	return func(yield func(string, json.RawMessage) bool) {
 		for name, value := range a.All() {
 			if name == event.KeyAttribute && (textOf(value) == key || textOf(value) == HeaderValue(key)) {
@@ -74,7 +73,7 @@ func relayed(a event.Attributes, key string) iter.Seq2[string, json.RawMessage] 
 				}
 				name = other
 			}
-			if name == "" || strings.ContainsFunc(name, forbidden) || slices.Contains(reservedNames, name) || isNested(value) {
+			if !isValidName(name) || slices.Contains(reservedNames, name) || isNested(value) || isNull(value) {
 				continue
 			}
 			if !yield(name, value) {
@@ -84,20 +83,31 @@ func relayed(a event.Attributes, key string) iter.Seq2[string, json.RawMessage] 
 	}
 }
 
-// eachRelayed calls add for the relayed attributes that fit into headers.
-func (h *Headers) eachRelayed(a event.Attributes, key string, add func(name, value string)) {
+func isValidName(name string) bool {
+	forbidden := func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') }
+	return name != "" && !strings.ContainsFunc(name, forbidden)
+}
+
+// eachRelayed calls add for the relayed attributes that fit into headers. It returns the name of
+// the first one that does not, or "".
+func (h *Headers) eachRelayed(a event.Attributes, key string, add func(name, value string)) (omitted string) {
 	headersLeft := maxRelayedHeaders
 	bytesLeft := maxRelayedBytes
 	for name, value := range relayed(a, key) {
-		name := h.prefix + name
+		header := h.prefix + name
 		text := textOf(value)
-		size := len(name) + len(HeaderValue(text))
-		if headersLeft > 0 && size <= bytesLeft && len(name) <= maxAMQPShortString {
+		size := len(header) + len(HeaderValue(text))
+		switch {
+		case text == "":
+		case headersLeft > 0 && size <= bytesLeft && len(header) <= maxAMQPShortString:
 			headersLeft--
 			bytesLeft -= size
-			add(name, text)
+			add(header, text)
+		case omitted == "":
+			omitted = name
 		}
 	}
+	return omitted
 }
 
 // appendRelayed appends the relayed attributes as members of an object.

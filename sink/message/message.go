@@ -51,6 +51,15 @@ func NewForm(prefix, source, format string) Form {
 	return Form{source: source, structured: format == "structured", headers: cloudevent.NewHeaders(prefix)}
 }
 
+// Check returns an error if [Form.Render] would omit or alter one of the publisher's attributes. A
+// sink must then fail the event: see [cloudevent.CheckAttributes].
+func (f *Form) Check(e *event.Event) error {
+	if f.structured {
+		return cloudevent.CheckAttributes(e)
+	}
+	return f.headers.CheckAttributes(e)
+}
+
 // Render returns the headers and the body for e. It omits headers with an empty value.
 //
 // The header traceparent carries the delivery's span from ctx. In a batch, or if ctx has no span,

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/textproto"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +22,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/handlerctx"
+	"github.com/outbox/outbox/internal/lib/jsonscan"
 	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -156,6 +158,7 @@ func open(a *sink.Address, source string, userOpts []client.Option) (*natsSink, 
 	}
 
 	s.form = form
+	s.watch.Check = s.checkAttributes
 	s.sharing = &sharing{js: s.js, subject: cmp.Or(a.Path, defaultSubject), filter: s.filter}
 	openSinks.Store(s.sharing, nil)
 	var logged repeats.Log
@@ -310,6 +313,21 @@ func (s *natsSink) message(ctx context.Context, e *event.Event, shared bool) *cl
 		m.Header[h.Name] = values[i : i+1 : i+1] // keeps the exact case of the name
 	}
 	return m
+}
+
+// checkAttributes is [message.Form.Check], and also refuses a value that the client would alter. In
+// a header, it trims white space and replaces line breaks.
+func (s *natsSink) checkAttributes(e *event.Event) error {
+	if e.Metadata.Attributes == "" || e.Metadata.Source != "" || s.form.ContentType() == cloudevent.ContentType {
+		return s.form.Check(e)
+	}
+	for name, value := range e.Metadata.Attributes.All() {
+		text := jsonscan.Unquote(value)
+		if text != textproto.TrimString(text) || strings.ContainsAny(text, "\r\n") {
+			return fmt.Errorf("the attribute %.40q cannot be sent: a NATS header has no line break, and no space at either end; correct the event's payload, or use ?format=structured", name)
+		}
+	}
+	return s.form.Check(e)
 }
 
 func (s *natsSink) tooLarge(m *client.Msg) bool {

@@ -100,6 +100,7 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*rabbit
 		name:     a.String(),
 		prepare:  (*connection).prepare,
 	}
+	s.watch.Check = s.form.Check
 
 	s.create = values.Word(a.Text("create")) == "exchange"
 	if !s.create {

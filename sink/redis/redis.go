@@ -72,6 +72,7 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 		form:      message.NewForm("ce_", source, a.Choice("format", message.Formats...)),
 		name:      a.String(),
 	}
+	s.watch.Check = s.form.Check
 	err = errors.Join(streamErr, err, a.Err())
 	if err != nil {
 		return nil, err

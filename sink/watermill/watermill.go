@@ -47,6 +47,9 @@ func New(cfg Config) (outbox.Handler, error) {
 		if cfg.OmitAggregateKey {
 			e = cloudevent.WithoutAggregateKey(e)
 		}
+		if err := form.Check(e); err != nil {
+			return err
+		}
 		headers, body := form.Render(ctx, e)
 		m := wm.NewMessage(e.PublicID.String(), wm.Payload(body))
 		for _, h := range headers {

@@ -31,6 +31,10 @@ func TestPublishes(t *testing.T) {
 	if m.UUID != e.PublicID.String() || string(m.Payload) != `{"n":1}` || m.Metadata.Get("ce_type") != "OrderPaid" {
 		t.Errorf("%+v", m)
 	}
+	e.Metadata.Attributes = `{"tenant_id": "acme"}`
+	if err := h.Handle(t.Context(), e); err == nil {
+		t.Error("an event is sent without its attribute")
+	}
 	if _, err := New(Config{Publisher: channel, Topic: "{none}"}); err == nil {
 		t.Error("a field that does not exist is taken")
 	}

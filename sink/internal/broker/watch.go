@@ -40,6 +40,9 @@ var ErrClosed = errors.New("the sink is closed")
 // It cancels a delivery if the sink is closed, or if the worker is stopping and the broker confirms
 // nothing for silenceTimeout. The zero value is ready to use.
 type Watch struct {
+	// Check returns an error for an event that the sink must not send. Optional.
+	Check func(*event.Event) error
+
 	confirmed atomic.Int64
 
 	once     sync.Once
@@ -62,12 +65,12 @@ func (w *Watch) Confirmed() { w.confirmed.Add(1) }
 
 // One delivers e through send. It implements a sink's Handle.
 func (w *Watch) One(ctx context.Context, e *event.Event, send Send) error {
-	return w.run(ctx, func(ctx context.Context) error { return send(ctx, []*event.Event{e})[0] })
+	return w.run(ctx, func(ctx context.Context) error { return w.sendChecked(ctx, []*event.Event{e}, send)[0] })
 }
 
 // Batch delivers events through send. It implements a sink's HandleBatch.
 func (w *Watch) Batch(ctx context.Context, events []*event.Event, send Send) error {
-	return w.run(ctx, func(ctx context.Context) error { return listResults(events, send(ctx, events)) })
+	return w.run(ctx, func(ctx context.Context) error { return listResults(events, w.sendChecked(ctx, events, send)) })
 }
 
 // listResults returns the results of a [Send] as a [dispatch.BatchError], or nil if all events were
