@@ -141,6 +141,38 @@ func TestDefinitionOfAnotherVersion(t *testing.T) {
 	}
 }
 
+var errQuoted = errors.New("rejected")
+
+// quoting is a string whose marshaler quotes it in an error.
+type quoting struct{ Text string }
+
+func (q quoting) MarshalText() ([]byte, error) { return nil, fmt.Errorf("%w: %s", errQuoted, q.Text) }
+func (q *quoting) UnmarshalText([]byte) error  { return nil }
+
+func TestErrorsOfCodecsAndLiftsQuoteNoData(t *testing.T) {
+	t.Parallel()
+	toValue := Define[quoting]("Paid", "order", LiftFrom(1, func(s string) quoting { return quoting{s} }))
+	toKey := Define[map[quoting]int]("Paid", "order", LiftFrom(1, func(s string) map[quoting]int { return map[quoting]int{{s}: 1} }))
+	coded := toValue.WithCodec(Codec[quoting]{
+		Marshal:   quoting.MarshalText,
+		Unmarshal: func(text []byte) (quoting, error) { return quoting{}, fmt.Errorf("%w: %s", errQuoted, text) },
+	})
+	errorOf := func(_ any, err error) error { return err }
+	first := &Event{Version: 1, Data: []byte(`"zebra"`)}
+	second := &Event{Version: 2, Data: first.Data}
+	for name, err := range map[string]error{
+		"a marshaler":         errorOf(toValue.Decode(first)),
+		"a key's marshaler":   errorOf(toKey.Decode(first)),
+		"a codec's Marshal":   errorOf(coded.Decode(first)),
+		"a codec's Unmarshal": errorOf(coded.Decode(second)),
+	} {
+		wraps := errors.Is(err, errQuoted) || name == "a key's marshaler" // Go 1.26 keeps only its text.
+		if err == nil || !wraps || strings.Contains(err.Error(), "zebra") {
+			t.Errorf("%s: error = %v, want its cause wrapped, and no value", name, err)
+		}
+	}
+}
+
 func TestDefineRefuses(t *testing.T) {
 	t.Parallel()
 	for says, define := range map[string]func(){

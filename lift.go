@@ -3,11 +3,15 @@ package outbox
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/outbox/outbox/internal/lib/jsontype"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/internal/publish"
 )
 
@@ -41,7 +45,7 @@ func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 			var err error
 			lifted.Data, err = output.marshal(lift(data))
 			if err != nil {
-				return fmt.Errorf("lift data of version %d: %w", version, err)
+				return fmt.Errorf("lift data of version %d: %w", version, withoutMarshalerText(err, output != nil))
 			}
 			lifted.Version = version + 1
 			return next.Handle(ctx, &lifted)
@@ -58,6 +62,21 @@ func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 		to:      reflect.TypeFor[New](),
 		handler: handler,
 	}
+}
+
+// withoutMarshalerText redacts an error of encoding a lift's result if a codec or a marshaler has
+// written it. Such a text can quote the event's data, and would be logged and stored.
+func withoutMarshalerText(err error, byCodec bool) error {
+	if byCodec {
+		return sanitise.Redacted(fmt.Sprintf("the codec returned a %T", err), err)
+	}
+	if marshaler, ok := errors.AsType[*json.MarshalerError](err); ok {
+		return sanitise.Redacted(fmt.Sprintf("the marshaler of %s has failed", marshaler.Type), err)
+	}
+	if strings.HasPrefix(err.Error(), "json: encoding error for type") { // Go 1.26 gives it no type.
+		return sanitise.Redacted("the marshaler of a map's key has failed", err)
+	}
+	return err
 }
 
 // withLifts returns a handler that lifts an event of any known version to the newest version, and

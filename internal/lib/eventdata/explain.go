@@ -41,7 +41,7 @@ func (s *shape) explain(cause error, data []byte) error {
 	case len(at) < maxSteps && s.t.Kind() == reflect.Map && value[0] == '{':
 		text = fmt.Sprintf("%s has a key that does not fit %s", at, s.t.Key())
 	}
-	return sanitise.Redacted(text + twiceHint(data), cause)
+	return sanitise.Redacted(text+twiceHint(data), cause)
 }
 
 // failingPart returns the first field or element of value that does not decode. part is nil if
