@@ -38,8 +38,10 @@ func OnSQL(db SQLQuerier) Query {
 }
 
 // Explain wraps a database error with the name of the operation, and adds advice for common setup
-// mistakes. privileges names the privileges that the operation needs.
+// mistakes. privileges names the privileges that the operation needs. The text quotes no value
+// of an event.
 func Explain(operation, privileges string, err error) error {
+	err = errtext.WithoutValues(err)
 	switch errtext.SQLState(err) {
 	case errtext.UndefinedTable, errtext.InvalidSchemaName:
 		return fmt.Errorf("%s: the outbox is not in this database (run `outbox migrate up`): %w", operation, err)

@@ -8,6 +8,7 @@ const (
 	ProtocolViolation            = "08P01"
 	FeatureNotSupported          = "0A000"
 	DivisionByZero               = "22012"
+	CharacterNotInRepertoire     = "22021"
 	InvalidParameterValue        = "22023"
 	UntranslatableCharacter      = "22P05"
 	NotNullViolation             = "23502"

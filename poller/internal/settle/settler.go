@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/sanitise"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pagesize"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
@@ -276,7 +277,7 @@ func (s *Settler) attempt(ctx context.Context, batch []queue.Outcome) (done []qu
 	case !isDataFault(err), len(batch) == 1 && isHookError(err):
 		return nil, batch, err
 	case len(batch) == 1:
-		return s.writeAsRetry(ctx, batch[0], err)
+		return s.writeAsRetry(ctx, batch[0], errtext.WithoutValues(err))
 	}
 
 	half := len(batch) / 2
@@ -310,7 +311,7 @@ func (s *Settler) writeAsRetry(ctx context.Context, o queue.Outcome, cause error
 	}}
 	done, err := s.write(ctx, []queue.Outcome{retry})
 	if err != nil {
-		return nil, []queue.Outcome{o}, fmt.Errorf("event %d: %w", o.Row.ID, err)
+		return nil, []queue.Outcome{o}, fmt.Errorf("event %d: %w", o.Row.ID, errtext.WithoutValues(err))
 	}
 	s.log.Error().Int64("event_id", o.Row.ID).Str("event_type", o.Row.EventType).Stringer("outcome", o.Result.Kind).
 		Err(cause).Msg("settle_refused")
