@@ -116,10 +116,9 @@ func (d *Definition[T]) DataTypes() map[int]reflect.Type {
 // that is defined as one of those, or a struct that only embeds one. Any other type, or a NULL,
 // fails when the message is published.
 //
-// Your key is stored beside the UUID that is derived from it. A key with non-ASCII characters is
-// left out unless the database's encoding is known to be UTF8. Outbox can check the encoding only
-// through a pgx.Tx or a *pgx.Conn, so [Queue] and all database/sql drivers store just the UUID of
-// such a key. A key that you set in [Message.AggregateKey] is always stored.
+// Your key is stored beside the UUID that is derived from it, like [Message.AggregateKey]. An empty
+// key fails, and so does one that the database cannot store as text. For a binary key, pass the
+// result of [AggregateID].
 func (d *Definition[T]) Message(aggregate any, data T) Message {
 	id, key := publish.Identify(d.aggregateType, aggregate)
 	return Message{

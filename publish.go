@@ -135,8 +135,7 @@ func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message)
 // such a case.
 //
 // Queue cannot inspect the connection. As with [PublishSQL], the event's metadata therefore names
-// the executable as the publisher, and the key passed to [Definition.Message] is stored only if it
-// is ASCII.
+// the executable as the publisher.
 //
 // Correlation, causation and trace context come from ctx, as for Publish. If OpenTelemetry has a
 // tracer provider, Queue records a span named "create <event type>", and the event's deliveries

@@ -15,8 +15,9 @@ import (
 
 // DefinedKey is the key that was passed to outbox.Definition.Message, unless that was a UUID.
 type DefinedKey struct {
-	text string // a string or integer key
-	err  error  // set if the key had an unsupported type; [Check] reports it
+	text string    // a string or integer key
+	id   uuid.UUID // the id that was derived from text
+	err  error     // set if the key had an unsupported type; [Check] reports it
 }
 
 // KeyText returns a string or an integer as text.
@@ -45,14 +46,24 @@ func (m Message) aggregate() (id uuid.UUID, key string, err error) {
 		if m.AggregateID != uuid.Nil && m.AggregateID != id {
 			return id, "", errors.New("does not match AggregateKey: set only one of the two")
 		}
-	case validate.Text(m.DefinedKey.text) == nil:
-		// Definition.Message accepts any bytes as a key, but only valid text can be stored.
+	case id == uuid.Nil:
+	case id == m.DefinedKey.id: // Otherwise the caller has given the message another aggregate.
 		key = m.DefinedKey.text
+		if key == "" {
+			return id, "", errors.New("its key is empty")
+		}
+		if err := validate.Text(key); err != nil {
+			return id, "", fmt.Errorf("its key %w: for a binary key, pass the result of AggregateID", err)
+		}
 	}
 	if id == uuid.Nil {
 		return id, "", errors.New("is the nil UUID")
 	}
-	return id, event.OwnKey(m.AggregateType, id, key), nil
+	stored := event.OwnKey(m.AggregateType, id, key) // It is empty for a key that is a UUID.
+	if stored != key && id != event.AggregateID(m.AggregateType, key) {
+		return id, "", errors.New("was derived for the definition's aggregate type, which differs from AggregateType")
+	}
+	return id, stored, nil
 }
 
 // Identify returns the id of the aggregate that a UUID, a string or an integer names. With any
@@ -68,6 +79,7 @@ func Identify(aggregateType string, aggregate any) (id uuid.UUID, key DefinedKey
 	case v.CanInt(), v.CanUint(), v.Kind() == reflect.String:
 		key.text = KeyText(v)
 		id = event.AggregateID(aggregateType, key.text)
+		key.id = id
 	default:
 		key.err = fmt.Errorf("is a %T: name the aggregate by a UUID, a text or a whole number", aggregate)
 	}

@@ -28,19 +28,23 @@ func TestOwnKeyIsStored(t *testing.T) {
 	paid := outbox.Define[int]("Paid", "order")
 	moved := paid.Message(17, 0)
 	moved.AggregateID = id
+	unnamed := paid.Message("", 0)
+	unnamed.AggregateID = id
 	handling := event.NewContext(t.Context(), &event.Event{AggregateType: "order", AggregateID: of17, Metadata: event.Metadata{AggregateKey: "17"}})
 	for name, c := range map[string]struct {
 		message outbox.Message
 		id      uuid.UUID
 		key     string
 	}{
-		"a definition":                  {paid.Message(17, 0), of17, "17"},
-		"a definition, with another id": {moved, id, ""},
-		"a definition, with bytes":      {paid.Message("\x00\xff", 0), outbox.AggregateID("order", "\x00\xff"), ""},
-		"a key":                         {message(uuid.Nil, "17"), of17, "17"},
-		"a key and its id":              {message(of17, "17"), of17, "17"},
-		"an id inherits no key":         {message(id, ""), id, ""},
-		"a UUID as key":                 {message(uuid.Nil, strings.ToUpper(id.String())), id, ""},
+		"a definition":                      {paid.Message(17, 0), of17, "17"},
+		"a definition, with another id":     {moved, id, ""},
+		"a definition, with a placeholder":  {unnamed, id, ""},
+		"a definition, with umlauts":        {paid.Message("müller", 0), outbox.AggregateID("order", "müller"), "müller"},
+		"a definition, with a UUID as text": {paid.Message(id.String(), 0), id, ""},
+		"a key":                             {message(uuid.Nil, "17"), of17, "17"},
+		"a key and its id":                  {message(of17, "17"), of17, "17"},
+		"an id inherits no key":             {message(id, ""), id, ""},
+		"a UUID as key":                     {message(uuid.Nil, strings.ToUpper(id.String())), id, ""},
 	} {
 		n, err := outbox.PublishWithoutTransaction(handling, db.Pool, c.message)
 		if err != nil {
@@ -64,6 +68,21 @@ func TestOwnKeyIsStored(t *testing.T) {
 	}
 }
 
+func TestEveryDriverStoresANonASCIIKey(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	m := booked.Message("東京", 0)
+	for name, begin := range drivers {
+		s := begin(t, db.URL)
+		id, oneErr := s.publish(t.Context(), m)
+		ids, batchErr := s.batch(t.Context(), []outbox.Message{m})
+		expect.NoError(t, errors.Join(oneErr, batchErr, s.commit(t.Context())))
+		for _, id := range append(ids, id) {
+			expect.Equal(t, name+": stored key", metadataOf(t, db.Pool, id).AggregateKey, "東京")
+		}
+	}
+}
+
 func TestScheduledEventKeepsItsKey(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
@@ -76,6 +95,7 @@ func TestScheduledEventKeepsItsKey(t *testing.T) {
 func TestDefinitionTakesEveryKindOfKey(t *testing.T) {
 	t.Parallel()
 	type (
+		code      string
 		named     uuid.UUID
 		namedNull pgtype.UUID
 		embedding struct{ named }
@@ -86,6 +106,8 @@ func TestDefinitionTakesEveryKindOfKey(t *testing.T) {
 	)
 	id := uuid.New()
 	paid := outbox.Define[int]("Paid", "order")
+	retyped := paid.Message(7, 0)
+	retyped.AggregateType = "invoice"
 	for name, tc := range map[string]struct {
 		message outbox.Message
 		id      uuid.UUID
@@ -104,6 +126,12 @@ func TestDefinitionTakesEveryKindOfKey(t *testing.T) {
 		"NULL in a NullUUID":    {paid.Message(uuid.NullUUID{UUID: id}, 0), uuid.Nil, "is the nil UUID"},
 		"a zero UUID":           {paid.Message(named{}, 0), uuid.Nil, "is the nil UUID"},
 		"a composite key":       {paid.Message(composite{id, 1}, 0), uuid.Nil, "is a publish_test.composite"},
+		"an empty key":          {paid.Message("", 0), uuid.Nil, "its key is empty"},
+		"an empty, named key":   {paid.Message(code(""), 0), uuid.Nil, "its key is empty"},
+		"NUL in the key":        {paid.Message("a\x00", 0), uuid.Nil, "its key contains NUL"},
+		"a binary key":          {paid.Message(code("\xff"), 0), uuid.Nil, "its key is not valid UTF-8"},
+		"a key of another type": {retyped, uuid.Nil, "differs from AggregateType"},
+		"the number 0":          {paid.Message(0, 0), event.AggregateID("order", "0"), ""},
 		"12 bytes":              {paid.Message([12]byte{1}, 0), uuid.Nil, "is a [12]uint8"},
 		"a pointer":             {paid.Message((*uuid.UUID)(nil), 0), uuid.Nil, "is a *uuid.UUID"},
 		"nil":                   {paid.Message(nil, 0), uuid.Nil, "is a <nil>"},

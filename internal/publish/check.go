@@ -80,6 +80,7 @@ func Check(ctx context.Context, m Message) (Row, Problems) {
 	problems.add("correlation_id", validate.Text(envelope.Metadata.CorrelationID))
 	problems.add("causation_id", validate.Text(envelope.Metadata.CausationID))
 	problems.add("traceparent", validate.Text(envelope.Metadata.TraceParent))
+	problems.add("tracestate", validate.Text(envelope.Metadata.TraceState))
 	envelope.Metadata.Attributes, err = validate.Attributes(m.ContextAttributes, m.Metadata.Attributes)
 	problems.add("attributes", err)
 	occurredAt, err := validate.Timestamp(m.OccurredAt)
@@ -94,7 +95,6 @@ func Check(ctx context.Context, m Message) (Row, Problems) {
 		eventType:     m.EventType,
 		envelope:      envelope,
 		hasOwnTrace:   m.Metadata.TraceParent != "",
-		hasOwnKey:     m.AggregateKey != "",
 		occurredAt:    occurredAt,
 		lockAggregate: m.LockAggregate,
 	}, nil

@@ -16,7 +16,6 @@ type Row struct {
 	aggregateType, aggregateID, eventType string
 	envelope                              event.Envelope
 	hasOwnTrace                           bool    // whether the message has set a traceparent
-	hasOwnKey                             bool    // whether Message.AggregateKey was set
 	occurredAt                            *string // nil for the database's now()
 	lockAggregate                         bool
 }

@@ -56,6 +56,5 @@ func TestMetadataDependsOnTheConnection(t *testing.T) {
 		expect.NoError(t, err)
 		got := metadataOf(t, conn, ids[0])
 		expect.Equal(t, fmt.Sprintf("publisher for the application_name %q", application), got.Publisher, want)
-		expect.Equal(t, "key in a database that is known to use UTF-8", got.AggregateKey, "東京")
 	}
 }

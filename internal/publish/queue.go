@@ -12,7 +12,7 @@ import (
 
 // Queue adds the insert of r to batch.
 func Queue(ctx context.Context, batch *pgx.Batch, r Row) {
-	defaultPublisher.applyTo(&r)
+	r.envelope.Metadata.Publisher = defaultPublisher
 	r = traceCreation(ctx, r)
 
 	payload := r.Payload()

@@ -199,16 +199,15 @@ func TestBatchesInLatin1(t *testing.T) {
 			url += "&client_encoding=UTF8"
 		}
 		conn := connectInMode(t, url, mode)
-		// LATIN1 cannot store the second key.
-		for key, storedKey := range map[string]string{"42": "42", "東京": ""} {
+		for _, key := range []string{"42", "müller"} {
 			send(t, conn, batchOf(t.Context(), t, renamed.Message(key, "Müller")))
 			id++
 			got := read(t, reader, id)
 			if got.aggregateType != "Käufer" || got.eventType != "Geändert" || !strings.Contains(got.payload, `"Müller"`) {
 				t.Errorf("%s: stored %+v, want all umlauts unchanged", mode, got)
 			}
-			if got.aggregateID != outbox.AggregateID("Käufer", key) || metadataOf(t, reader, id).AggregateKey != storedKey {
-				t.Errorf("%s: stored %+v, want the id for %q and the key %q", mode, got, key, storedKey)
+			if got.aggregateID != outbox.AggregateID("Käufer", key) || metadataOf(t, reader, id).AggregateKey != key {
+				t.Errorf("%s: stored %+v, want the key %q and its id", mode, got, key)
 			}
 		}
 		_, err := publishAll(t.Context(), conn, renamed.Message(42, "Müller"))
@@ -216,6 +215,10 @@ func TestBatchesInLatin1(t *testing.T) {
 		id++
 		expect.Equal(t, mode.String()+": type stored by PublishBatch", read(t, reader, id).eventType, "Geändert")
 	}
+
+	_, err := publishAll(t.Context(), reader, renamed.Message("東京", "Müller"))
+	wantSQLState(t, err, errtext.UntranslatableCharacter)
+	wantText(t, err, `byte sequence * in encoding "UTF8" has no equivalent in encoding "LATIN1"`)
 }
 
 func TestQueueNeedsNoRoundTripOfItsOwn(t *testing.T) {

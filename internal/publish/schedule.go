@@ -49,7 +49,7 @@ func CheckScheduled(ctx context.Context, key string, at time.Time, m Message) (R
 
 // Schedule stores a row from [CheckScheduled] under key.
 func (w Writer) Schedule(ctx context.Context, key string, r Row) error {
-	w.source.applyTo(&r)
+	r.envelope.Metadata.Publisher = w.publisher
 	rows := []Row{r}
 	ctx, span := startPublishSpan(ctx, rows, false)
 	defer span.End()

@@ -16,8 +16,8 @@ import (
 
 // Writer sends rows through one transaction, connection or pool.
 type Writer struct {
-	query  Query
-	source publisher
+	query     Query
+	publisher string
 }
 
 // PGXWriter returns a writer for pgx.
@@ -28,7 +28,7 @@ func SQLWriter(db SQLQuerier) Writer { return Writer{OnSQL(db), defaultPublisher
 
 // Insert writes one event, and returns its id.
 func (w Writer) Insert(ctx context.Context, r Row) (int64, error) {
-	w.source.applyTo(&r)
+	r.envelope.Metadata.Publisher = w.publisher
 	rows := [1]Row{r}
 	ctx, span := startPublishSpan(ctx, rows[:], false)
 	defer span.End()
@@ -50,7 +50,7 @@ func (w Writer) Insert(ctx context.Context, r Row) (int64, error) {
 // InsertBatch writes at least one event, and returns the ids in the order of the rows.
 func (w Writer) InsertBatch(ctx context.Context, rows []Row) ([]int64, error) {
 	for i := range rows {
-		w.source.applyTo(&rows[i])
+		rows[i].envelope.Metadata.Publisher = w.publisher
 	}
 	ctx, span := startPublishSpan(ctx, rows, true)
 	defer span.End()
