@@ -89,17 +89,21 @@ func codecFor[T any](own publish.Encoder) *codec[T] {
 func (c *codec[T]) Encode(data any) (text []byte, ok bool, err error) {
 	typed, ok := data.(T)
 	if ok {
-		text, err = c.Marshal(typed)
+		text, err = c.marshal(typed)
 	}
 	return text, ok, err
 }
 
-// marshal encodes the result of a lift.
+// marshal encodes the data of a message, or the result of a lift.
 func (c *codec[T]) marshal(data T) ([]byte, error) {
-	if c != nil {
-		return c.Marshal(data)
+	if c == nil {
+		return jsontype.Marshal(data)
 	}
-	return jsontype.Marshal(data)
+	text, err := c.Marshal(data)
+	if err != nil {
+		return nil, err
+	}
+	return text, jsontype.CheckText(data, text)
 }
 
 // typed is [Typed] with this codec, for the version whose type is T.

@@ -133,6 +133,11 @@ func TestEveryPublishChecksItsData(t *testing.T) {
 	}
 	defer tx.Rollback(ctx)
 
+	named := Define[string]("Named", "order")
+	viaJSON := Codec[string]{
+		Marshal:   func(name string) ([]byte, error) { return json.Marshal(name) },
+		Unmarshal: func([]byte) (string, error) { return "", nil },
+	}
 	for way, publish := range map[string]func(Message) error{
 		"Publish":      func(m Message) error { return errorOf(Publish(ctx, tx, m)) },
 		"PublishBatch": func(m Message) error { return errorOf(PublishBatch(ctx, tx, []Message{m})) },
@@ -146,6 +151,13 @@ func TestEveryPublishChecksItsData(t *testing.T) {
 		partial := Define[invoice]("Paid", "order").Message(1, invoice{7, money{4200}})
 		if err := publish(partial); !errors.Is(err, ErrInvalidMessage) || !strings.Contains(err.Error(), "Total (") {
 			t.Errorf("%s: got %v for a value that keeps a field, want a refusal that names the other", way, err)
+		}
+		for name, want := range map[string]error{"M\xfcller": ErrInvalidMessage, "M\ufffdller": nil} {
+			for _, d := range []*Definition[string]{named, named.WithCodec(viaJSON)} {
+				if err := publish(d.Message(1, name)); !errors.Is(err, want) {
+					t.Errorf("%s: got %v for %q, want %v", way, err, name, want)
+				}
+			}
 		}
 	}
 }
@@ -161,10 +173,19 @@ func TestLiftFailsIfItsResultWouldBeLost(t *testing.T) {
 	}
 }
 
+func TestLiftFailsIfItsResultWouldBeAltered(t *testing.T) {
+	t.Parallel()
+	named := Define[string]("Named", "order", LiftFrom(1, func(name string) string { return name[:2] }))
+	got, err := named.Decode(&Event{Version: 1, Data: json.RawMessage(`"Müller"`)})
+	if !strings.Contains(fmt.Sprint(err), "string is not valid UTF-8") {
+		t.Errorf("got %q and %v, want an error instead of half a character", got, err)
+	}
+}
+
 func TestAdviceForBytesKeepsThem(t *testing.T) {
 	t.Parallel()
 	err := Queue(t.Context(), &pgx.Batch{}, Define[[]byte]("Paid", "order").Message(1, []byte{0xe8}))
 	if advice := fmt.Sprint(err); !strings.Contains(advice, "a struct with a []byte field") || strings.Contains(advice, "string") {
-		t.Errorf("got %q, want the advice of a []byte field, because a string loses invalid UTF-8", advice)
+		t.Errorf("got %q, want the advice of a []byte field, because a string must be valid UTF-8", advice)
 	}
 }

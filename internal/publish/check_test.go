@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf8"
 
 	"github.com/google/uuid"
 
@@ -134,24 +133,6 @@ func TestMessagePayload(t *testing.T) {
 	}
 }
 
-// The replacement character is compared by value, because only Go 1.26 escapes it.
-func TestMessageReplacesInvalidUTF8(t *testing.T) {
-	t.Parallel()
-	m := validMessage()
-	m.Data = "a\xff"
-	r, problems := publish.Check(t.Context(), m)
-	if problems != nil {
-		t.Fatal(problems)
-	}
-	payload := r.Payload()
-	var got struct{ Data string }
-	err := json.Unmarshal([]byte(payload), &got)
-	// Decoding would replace the byte too, so the text itself must be valid.
-	if err != nil || got.Data != "a\ufffd" || !utf8.ValidString(payload) {
-		t.Fatalf("payload = %q (%v), want valid UTF-8 with U+FFFD for the invalid byte", payload, err)
-	}
-}
-
 // marshalError returns the reason why encoding/json rejects value. Its wording depends on the
 // release of Go.
 func marshalError(t *testing.T, value any) string {
@@ -161,6 +142,14 @@ func marshalError(t *testing.T, value any) string {
 		t.Fatalf("encoding/json accepts %T", value)
 	}
 	return err.Error()
+}
+
+func TestInheritedTraceStateIsValidated(t *testing.T) {
+	t.Parallel()
+	ctx := event.NewContext(t.Context(), &event.Event{Metadata: event.Metadata{TraceParent: "t", TraceState: "a=\xff"}})
+	if _, problems := publish.Check(ctx, validMessage()); len(problems) != 1 || problems[0].Field != "tracestate" {
+		t.Errorf("problems = %v, want one with tracestate", problems)
+	}
 }
 
 func TestMessageRejections(t *testing.T) {
@@ -210,22 +199,23 @@ func TestMessageRejections(t *testing.T) {
 		"a func":                         unencodable(func() {}),
 		"a chan in a field":              unencodable(map[string]any{"a": make(chan int)}),
 		"a complex number":               unencodable(1i),
-		"NaN":                            unencodable(math.NaN()),
-		"infinity":                       unencodable([]float64{math.Inf(-1)}),
+		"NaN":                            data(math.NaN(), "float64 is not a number"),
+		"infinity":                       data([]float64{math.Inf(-1)}, "[] (float64) is not a number"),
 		"a cycle of pointers":            data(cycle, "cycle"),
 		"a cycle of lists":               data(list, "cycle"),
 		"a cycle of maps":                data(dictionary, "cycle"),
 		"a marshaller that panics":       data(panics{}, "marshalling it panicked: boom"),
 		"one of them in a field":         data(map[string]any{"a": []panics{{}}}, "marshalling it panicked: boom"),
-		"a marshaller of broken JSON":    unencodable(notJSON{}),
-		"a broken json.Number":           unencodable(badNumber{"1x"}),
+		"a marshaller of broken JSON":    data(notJSON{}, "the output of publish_test.notJSON is not JSON"),
+		"a broken json.Number":           data(badNumber{"1x"}, "N (json.Number) is not a number"),
 		"a number beyond jsonb":          data(badNumber{"1e131072"}, "number at byte 5 has more than"),
-		"broken raw JSON":                data(json.RawMessage(`{"a":}`), "is not JSON: invalid character '}'"),
+		"broken raw JSON":                data(json.RawMessage(`{"a":}`), "is not JSON: invalid character at byte 6"),
 		"empty raw JSON":                 data(json.RawMessage{}, "is not JSON: unexpected end"),
 		"two raw values":                 data(json.RawMessage(`1 2`), "is not JSON"),
 		"raw JSON with a BOM":            data(json.RawMessage("\ufeff{}"), "is not JSON"),
-		"broken raw JSON in a field":     unencodable(withRaw{json.RawMessage(`{`)}),
+		"broken raw JSON in a field":     data(withRaw{json.RawMessage(`{`)}, "is not JSON"),
 		"raw JSON in a field, not UTF-8": data(withRaw{json.RawMessage("\"\xff\"")}, "not valid UTF-8"),
+		"a string that is not UTF-8":     data("M\xfcller", "not valid UTF-8"),
 		"NUL in a string":                data("a\x00b", "contains NUL"),
 		"NUL in a name":                  data(map[string]int{"\x00": 1}, "contains NUL"),
 		"a lone surrogate in raw JSON":   data(json.RawMessage(`["\ud800"]`), "surrogate"),

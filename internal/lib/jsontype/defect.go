@@ -27,6 +27,7 @@ const (
 	undecodable    fault = "can never be decoded"
 	unsettable     fault = "can never be decoded, because it is an embedded pointer to an unexported type"
 	invalidText    fault = "is not valid UTF-8"
+	invalidKey     fault = "has a key that is not valid UTF-8"
 	notNumber      fault = "is not a number that JSON can hold"
 )
 
@@ -85,10 +86,10 @@ func (f fault) advice() string {
 		return `use another type, add an UnmarshalJSON method, or tag the field json:"-"; a protobuf oneof needs protojson and Definition.WithCodec`
 	case unsettable:
 		return "export that type, or embed it without the pointer"
-	case invalidText:
+	case invalidText, invalidKey:
 		return "convert the text to UTF-8, cut it only between characters, or use a []byte field for binary data"
 	case notNumber:
-		return "use null or a string for it"
+		return "use null or a string in place of NaN, an infinity or a malformed number"
 	}
 	return `export the fields, add the methods MarshalJSON and UnmarshalJSON, or use another type or Definition.WithCodec; tag a field json:"-" if subscribers do not need it`
 }

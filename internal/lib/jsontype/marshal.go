@@ -3,20 +3,64 @@ package jsontype
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"reflect"
+	"strings"
+
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // Marshal encodes data with encoding/json. It returns an error if the type of data, or of a value
-// in one of its interfaces, has a part that would not be stored.
+// in one of its interfaces, has a part that would not be stored, or if data has invalid UTF-8. The
+// errors quote no value and no map key, apart from the texts of the data's own marshalers.
 func Marshal(data any) ([]byte, error) {
+	v := reflect.ValueOf(data)
 	var buffer bytes.Buffer
 	encoder := json.NewEncoder(&buffer)
 	encoder.SetEscapeHTML(false) // URLs stay readable in the table.
 	if err := encoder.Encode(data); err != nil {
-		return nil, err
+		return nil, withoutValues(err, v)
 	}
 	text := bytes.TrimSuffix(buffer.Bytes(), []byte("\n"))
-	return text, refusal(losses(reflect.ValueOf(data)))
+	defects := losses(v)
+	if defects == nil && hasReplacement(text) {
+		defects = replacementsIn(text).cause(v)
+	}
+	return text, refusal(defects)
+}
+
+// withoutValues rewords those errors from encoding v that can quote a value or a map key.
+func withoutValues(err error, v reflect.Value) error {
+	marshaler, ok := errors.AsType[*json.MarshalerError](err)
+	if ok && pointee(marshaler.Type) != reflect.TypeFor[json.Number]() { // Go 1.27 gives it a marshaler.
+		if _, malformed := marshaler.Err.(*json.SyntaxError); malformed {
+			return sanitise.Redacted(fmt.Sprintf("the output of %s is not JSON", pointee(marshaler.Type)), err)
+		}
+		return err
+	}
+	_, ofType := errors.AsType[*json.UnsupportedTypeError](err)
+	// These errors have no type of their own. In Go 1.26, the first is from a map key's marshaler.
+	text := err.Error()
+	if ofType || strings.HasPrefix(text, "json: encoding error for type") || strings.HasPrefix(text, "json: unsupported value: encountered a cycle") {
+		return err
+	}
+	if found := search(v, storedFields, inspectNumber); found != nil {
+		return sanitise.Redacted(refusal(found).Error(), err)
+	}
+	return sanitise.Redacted(fmt.Sprintf("%s has a value or a map key that encoding/json does not support", v.Type()), err)
+}
+
+// inspectNumber is the [inspector] that finds NaN, an infinity or a malformed json.Number.
+func inspectNumber(part reflect.Value) (found []defect, descend bool) {
+	isNumber := part.CanFloat() || part.Type() == reflect.TypeFor[json.Number]()
+	if !isNumber || !part.CanInterface() {
+		return nil, !useOf(part).hasMethod()
+	}
+	if _, err := json.Marshal(part.Interface()); err != nil {
+		return []defect{{"", part.Type(), notNumber}}, false
+	}
+	return nil, false
 }
 
 // losses returns the defects of the type of v, or else those of a type in one of its interfaces.

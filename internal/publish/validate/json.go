@@ -7,6 +7,8 @@ import (
 	"math"
 	"strconv"
 	"unicode/utf8"
+
+	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
 // Limits of jsonb and of the worker. PostgreSQL stores the numbers of a jsonb as numeric (manual,
@@ -30,10 +32,19 @@ const (
 // could not be read back.
 func JSON(text []byte) error {
 	if !json.Valid(text) {
-		var value json.RawMessage
-		return fmt.Errorf("is not JSON: %w", json.Unmarshal(text, &value))
+		return notJSON(text)
 	}
 	return JSONB(text)
+}
+
+// notJSON says where text stops being JSON. The text of encoding/json's error quotes the data.
+func notJSON(text []byte) error {
+	err := json.Unmarshal(text, new(json.RawMessage))
+	reason := "unexpected end of JSON input"
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok && syntax.Error() != reason {
+		reason = fmt.Sprintf("invalid character at byte %d", syntax.Offset)
+	}
+	return sanitise.Redacted("is not JSON: "+reason, err)
 }
 
 // JSONB is like [JSON], but the caller guarantees that text is valid JSON.

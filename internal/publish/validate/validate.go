@@ -1,7 +1,8 @@
 // Package validate checks the parts of a message: that PostgreSQL can store them, and that workers
 // and sinks can pass them on. The inbox applies the same rules to the events that it receives.
 //
-// Its errors have no subject ("is empty"), so that the caller can prefix the field's name.
+// Its errors have no subject ("is empty"), so that the caller can prefix the field's name. They
+// quote nothing of an event's data.
 package validate
 
 import (

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/input"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/publish/validate"
 )
@@ -203,7 +204,7 @@ func (d *eventInput) set(name string, value json.RawMessage) error {
 		d.Data = value
 		return nil
 	}
-	return fmt.Errorf("unknown field %.100q", name)
+	return fmt.Errorf("unknown field %q", sanitise.FieldName(name))
 }
 
 func decodeField[T any](name string, value json.RawMessage, to *T) error {

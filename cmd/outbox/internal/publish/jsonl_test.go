@@ -81,6 +81,20 @@ func TestParseLine(t *testing.T) {
 	}
 }
 
+func TestErrorsOfALineQuoteNoData(t *testing.T) {
+	t.Parallel()
+	const start = `{"aggregate_type":"invoice","aggregate_id":17,"type":"E",`
+	for _, rest := range []string{
+		`"data":{"ZXZ":ZXZ}}`, `"data":"\ZXZ"}`, `"data":"ZXZ`, `"data":1} ZXZ`, "\"data\":\"ZXZ\xff\"}",
+		`"data":"ZXZ","data":"XZX"}`, `"data":{"version":1,"data":"ZXZ"}}`, `"data":1,"ZXZ@example.org":"ZXZ"}`,
+		`"data":1,"correlation_id":["ZXZ"]}`, `"data":1,"version":"ZXZ"}`,
+	} {
+		if _, err := parseLine([]byte(start+rest), ignoreWarning); err == nil || strings.ContainsAny(err.Error(), "ZX") {
+			t.Errorf("%s: got %v, want an error without any part of the data", rest, err)
+		}
+	}
+}
+
 func FuzzParseLine(f *testing.F) {
 	f.Add([]byte(eventLine(1)))
 	f.Add([]byte(`{"type":"E","data":[1e400,"\ud800"],"version":-1}`))

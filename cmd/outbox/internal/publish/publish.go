@@ -101,7 +101,7 @@ func parseAttributes(pairs []string) (attributes outbox.Attributes, err error) {
 	for _, pair := range pairs {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok || !utf8.ValidString(pair) {
-			return "", cli.UsageErrorf("--attribute %.40q is not NAME=VALUE in UTF-8", pair)
+			return "", cli.UsageErrorf("--attribute %.40q is not NAME=VALUE in UTF-8", name)
 		}
 		if earlier := attributes.Get(name); earlier != "" && earlier != value {
 			return "", cli.UsageErrorf("--attribute has two values for %.40q", name)
