@@ -69,12 +69,18 @@ func (h completingHandler) Handle(ctx context.Context, e *event.Event) error {
 	if !c.Done {
 		return errNotCompleted
 	}
+	if completed, ok := ctx.Value(completedKey{}).(*atomic.Bool); ok {
+		completed.Store(true)
+	}
 	unconfirmed, ok := ctx.Value(unconfirmedKey{}).(*atomic.Bool)
 	if ok && c.Unconfirmed != 0 {
 		unconfirmed.Store(true)
 	}
 	return nil
 }
+
+// completedKey is the context key of the flag that a [completingHandler] sets when it succeeds.
+type completedKey struct{}
 
 // unconfirmedKey is the context key of the flag that a [completingHandler] sets for the
 // [confirmingHandler] on the other side of the middleware.

@@ -98,7 +98,7 @@ func (d *drain) count(list []queue.Settlement) {
 		last, failedBefore := d.retries[key]
 		delete(d.retries, key)
 		switch {
-		case s.Fenced:
+		case s.Fenced || s.Undone:
 		case s.Result.Kind == dispatch.Retry:
 			// After a second failure, retry only if another event was delivered in between. This
 			// guarantees that the drain ends.

@@ -101,6 +101,7 @@ func (p *Poller) onSettled(list []queue.Settlement) {
 	if len(list) > 0 && list[0].Fenced {
 		p.log.Warn().Int("events", len(list)).Msg("outcomes_dropped: another version of the service has taken over since these events were fetched")
 	}
+	p.logUndone(list)
 	p.drain.count(list)
 	p.checkpoints.Wake()
 	for i := range list {
@@ -117,4 +118,17 @@ func (p *Poller) onSettled(list []queue.Settlement) {
 		// A dropped outcome may have created a retry, which the loop must then scan for.
 		pending.redriven = pending.redriven || len(kept) < len(list)
 	})
+}
+
+// logUndone logs one line if list has events that must be handled again.
+func (p *Poller) logUndone(list []queue.Settlement) {
+	var undone int
+	for i := range list {
+		if list[i].Undone {
+			undone++
+		}
+	}
+	if undone > 0 {
+		p.log.Info().Int("events", undone).Msg("receipts_missing: the database lacks transactions that handlers have committed, as after a failover; their events are handled again")
+	}
 }

@@ -122,7 +122,7 @@ func (p *Poller) register(ctx context.Context, ownership *partitionlock.Ownershi
 // same session. Any other error ends the session.
 //
 // first is true for the first call on a session. The database may have failed over since the
-// previous session, so that call verifies the events in memory.
+// previous session, so that call verifies the events in memory, and makes their lanes wait for them.
 func (p *Poller) runTerm(
 	ctx, statementCtx context.Context,
 	ownership *partitionlock.Ownership,
@@ -146,11 +146,11 @@ func (p *Poller) runTerm(
 	g := p.newGate()
 	replica := p.elector.NewReplica(ownership, s)
 	origin := &queue.Origin{
-		ServerStart:    ownership.ServerStarted,
+		ServerStart:    ownership.Server.Started,
 		Registration:   p.registration,
 		Namespace:      p.identity.Namespace,
 		TableOID:       p.identity.TableOid,
-		HandlerContext: groups.WithRegistration(pgsession.WithServer(p.handlerCtx, ownership.ServerStarted), p.registration),
+		HandlerContext: groups.WithRegistration(pgsession.WithServer(p.handlerCtx, ownership.Server), p.registration),
 	}
 	t := term{
 		source:       fetch.New(s, p.cfg.sourceConfig(origin)),
@@ -187,6 +187,7 @@ func (p *Poller) runTerm(
 		if err := p.checkMemory(ctx, s); err != nil {
 			return err
 		}
+		p.memory().AwaitInFlight()
 	}
 	if p.cfg.Share {
 		if err := p.joinReplicas(ctx, replica, t); err != nil {

@@ -9,7 +9,8 @@
 -- name: Settle :many
 -- Writes a batch of delivery outcomes as bits and owed rows, and returns the owed rows that it
 -- wrote. If the stored events may differ from those that were fetched, as after a failover, it
--- writes nothing and returns one row in which `recognised` is false.
+-- writes nothing and returns one row in which `recognised` is false. It does the same unless it
+-- finds a receipt for each pair of `receipt_ids` and `receipt_subscribers`, which may be NULL.
 -- db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query Fence
 -- explains `subscriber` and `registration`.
 --
@@ -25,7 +26,17 @@ FROM events.outbox_settle(
     sqlc.arg(first_ids)::bigint[],
     sqlc.arg(last_ids)::bigint[],
     sqlc.arg(identities)::bytea,
-    sqlc.arg(server)::timestamptz,
+    CASE
+        WHEN sqlc.arg(receipt_ids)::bigint[] IS NULL THEN sqlc.arg(server)::timestamptz
+        WHEN NOT EXISTS (
+            SELECT unnest(sqlc.arg(receipt_ids)::bigint[]), unnest(sqlc.arg(receipt_subscribers)::text[])
+            EXCEPT
+            SELECT r.outbox_id, r.subscriber
+            FROM events.outbox_receipt r
+            WHERE r.outbox_id = ANY (sqlc.arg(receipt_ids)::bigint[])
+        ) THEN sqlc.arg(server)::timestamptz
+        ELSE '-infinity'
+    END,
     sqlc.arg(mark_subscribers)::text[],
     sqlc.arg(mark_blocks)::bigint[],
     sqlc.arg(mark_bits)::text[],

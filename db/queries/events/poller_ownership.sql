@@ -48,10 +48,12 @@ SELECT
 
 -- name: DescribeHold :one
 -- Returns what a worker needs after TryHold has made it the owner. subscriber_keys has the second
--- keys of the locks that HoldSubscribers would take.
+-- keys of the locks that HoldSubscribers would take. pgsession.Server explains the server's columns.
 SELECT
     pg_backend_pid() AS pid,
     pg_postmaster_start_time()::timestamptz AS server_started,
+    concat(CASE WHEN to_regproc('aurora_version') IS NULL THEN pg_last_wal_replay_lsn() END)::text
+        AS server_recovered,
     ARRAY(
         SELECT hashtext(name)
         FROM unnest(sqlc.arg(subscribers)::text[]) AS name
@@ -355,6 +357,7 @@ SELECT WHERE 1 / (pg_catalog.pg_backend_pid() = sqlc.arg(pid)::int)::int = 0;
 -- Makes the owner's query plans independent of table statistics. Each statement is planned once,
 -- perhaps while the table is empty and all plans look equally cheap. With these settings, an ORDER
 -- BY forces the index that provides the order. See the planner hints in db/queries/README.md.
+-- pgsession.Server explains the last two columns.
 SELECT
     set_config('plan_cache_mode', 'force_generic_plan', false) AS plan_cache_mode,
     set_config('enable_seqscan', 'off', false) AS enable_seqscan,
@@ -362,7 +365,9 @@ SELECT
     set_config('enable_sort', 'off', false) AS enable_sort,
     set_config('random_page_cost', '0', false) AS random_page_cost,
     set_config('jit', 'off', false) AS jit,
-    pg_postmaster_start_time()::timestamptz AS server_started;
+    pg_postmaster_start_time()::timestamptz AS server_started,
+    concat(CASE WHEN to_regproc('aurora_version') IS NULL THEN pg_last_wal_replay_lsn() END)::text
+        AS server_recovered;
 
 -- name: TunePooled :exec
 -- Like TuneSession, for one transaction of a pooled owner. It also sets lock_timeout: behind a

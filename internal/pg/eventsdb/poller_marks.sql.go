@@ -197,48 +197,60 @@ FROM events.outbox_settle(
     $1::bigint[],
     $2::bigint[],
     $3::bytea,
-    $4::timestamptz,
-    $5::text[],
-    $6::bigint[],
+    CASE
+        WHEN $4::bigint[] IS NULL THEN $5::timestamptz
+        WHEN NOT EXISTS (
+            SELECT unnest($4::bigint[]), unnest($6::text[])
+            EXCEPT
+            SELECT r.outbox_id, r.subscriber
+            FROM events.outbox_receipt r
+            WHERE r.outbox_id = ANY ($4::bigint[])
+        ) THEN $5::timestamptz
+        ELSE '-infinity'
+    END,
     $7::text[],
     $8::bigint[],
     $9::text[],
-    $10::int[],
-    $11::int[],
-    $12::bigint[],
-    $13::text[]
+    $10::bigint[],
+    $11::text[],
+    $12::int[],
+    $13::int[],
+    $14::bigint[],
+    $15::text[]
 ) s
 WHERE (
     SELECT
         CASE
-            WHEN NOT $14::boolean THEN set_config('synchronous_commit', 'off', true)
+            WHEN NOT $16::boolean THEN set_config('synchronous_commit', 'off', true)
             ELSE 'as it is'
         END || CASE
-            WHEN cardinality($6::bigint[]) > 0
+            WHEN cardinality($8::bigint[]) > 0
             THEN set_config('enable_incremental_sort', 'off', true)
             ELSE 'as it is'
         END
-    WHERE events.outbox_fence($15::text, $16::bigint)
+    WHERE events.outbox_fence($17::text, $18::bigint)
 ) IS NOT NULL
 `
 
 type SettleParams struct {
-	FirstIds        []int64
-	LastIds         []int64
-	Identities      []byte
-	Server          pgtype.Timestamptz
-	MarkSubscribers []string
-	MarkBlocks      []int64
-	MarkBits        []string
-	OwedIds         []int64
-	Subscribers     []string
-	OldCounts       []int32
-	NewCounts       []int32
-	DelaysUs        []int64
-	Errors          []string
-	Durable         bool
-	Subscriber      string
-	Registration    int64
+	FirstIds           []int64
+	LastIds            []int64
+	Identities         []byte
+	ReceiptIds         []int64
+	Server             pgtype.Timestamptz
+	ReceiptSubscribers []string
+	MarkSubscribers    []string
+	MarkBlocks         []int64
+	MarkBits           []string
+	OwedIds            []int64
+	Subscribers        []string
+	OldCounts          []int32
+	NewCounts          []int32
+	DelaysUs           []int64
+	Errors             []string
+	Durable            bool
+	Subscriber         string
+	Registration       int64
 }
 
 type SettleRow struct {
@@ -257,7 +269,8 @@ type SettleRow struct {
 // fsync.
 // Writes a batch of delivery outcomes as bits and owed rows, and returns the owed rows that it
 // wrote. If the stored events may differ from those that were fetched, as after a failover, it
-// writes nothing and returns one row in which `recognised` is false.
+// writes nothing and returns one row in which `recognised` is false. It does the same unless it
+// finds a receipt for each pair of `receipt_ids` and `receipt_subscribers`, which may be NULL.
 // db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query Fence
 // explains `subscriber` and `registration`.
 //
@@ -269,7 +282,9 @@ func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, er
 		arg.FirstIds,
 		arg.LastIds,
 		arg.Identities,
+		arg.ReceiptIds,
 		arg.Server,
+		arg.ReceiptSubscribers,
 		arg.MarkSubscribers,
 		arg.MarkBlocks,
 		arg.MarkBits,

@@ -64,6 +64,8 @@ const DescribeHold = `-- name: DescribeHold :one
 SELECT
     pg_backend_pid() AS pid,
     pg_postmaster_start_time()::timestamptz AS server_started,
+    concat(CASE WHEN to_regproc('aurora_version') IS NULL THEN pg_last_wal_replay_lsn() END)::text
+        AS server_recovered,
     ARRAY(
         SELECT hashtext(name)
         FROM unnest($1::text[]) AS name
@@ -71,17 +73,23 @@ SELECT
 `
 
 type DescribeHoldRow struct {
-	Pid            int32
-	ServerStarted  pgtype.Timestamptz
-	SubscriberKeys []int32
+	Pid             int32
+	ServerStarted   pgtype.Timestamptz
+	ServerRecovered string
+	SubscriberKeys  []int32
 }
 
 // Returns what a worker needs after TryHold has made it the owner. subscriber_keys has the second
-// keys of the locks that HoldSubscribers would take.
+// keys of the locks that HoldSubscribers would take. pgsession.Server explains the server's columns.
 func (q *Queries) DescribeHold(ctx context.Context, subscribers []string) (DescribeHoldRow, error) {
 	row := q.db.QueryRow(ctx, DescribeHold, subscribers)
 	var i DescribeHoldRow
-	err := row.Scan(&i.Pid, &i.ServerStarted, &i.SubscriberKeys)
+	err := row.Scan(
+		&i.Pid,
+		&i.ServerStarted,
+		&i.ServerRecovered,
+		&i.SubscriberKeys,
+	)
 	return i, err
 }
 
@@ -799,7 +807,9 @@ SELECT
     set_config('enable_sort', 'off', false) AS enable_sort,
     set_config('random_page_cost', '0', false) AS random_page_cost,
     set_config('jit', 'off', false) AS jit,
-    pg_postmaster_start_time()::timestamptz AS server_started
+    pg_postmaster_start_time()::timestamptz AS server_started,
+    concat(CASE WHEN to_regproc('aurora_version') IS NULL THEN pg_last_wal_replay_lsn() END)::text
+        AS server_recovered
 `
 
 type TuneSessionRow struct {
@@ -810,11 +820,13 @@ type TuneSessionRow struct {
 	RandomPageCost   string
 	Jit              string
 	ServerStarted    pgtype.Timestamptz
+	ServerRecovered  string
 }
 
 // Makes the owner's query plans independent of table statistics. Each statement is planned once,
 // perhaps while the table is empty and all plans look equally cheap. With these settings, an ORDER
 // BY forces the index that provides the order. See the planner hints in db/queries/README.md.
+// pgsession.Server explains the last two columns.
 func (q *Queries) TuneSession(ctx context.Context) (TuneSessionRow, error) {
 	row := q.db.QueryRow(ctx, TuneSession)
 	var i TuneSessionRow
@@ -826,6 +838,7 @@ func (q *Queries) TuneSession(ctx context.Context) (TuneSessionRow, error) {
 		&i.RandomPageCost,
 		&i.Jit,
 		&i.ServerStarted,
+		&i.ServerRecovered,
 	)
 	return i, err
 }

@@ -7,6 +7,8 @@ package eventsdb
 
 import (
 	"context"
+
+	"github.com/jackc/pgx/v5/pgtype"
 )
 
 const HasReceipt = `-- name: HasReceipt :one
@@ -32,6 +34,88 @@ func (q *Queries) HasReceipt(ctx context.Context, arg HasReceiptParams) (bool, e
 	var committed bool
 	err := row.Scan(&committed)
 	return committed, err
+}
+
+const MissingReceipts = `-- name: MissingReceipts :many
+SELECT
+    d.position,
+    COALESCE((
+        SELECT (e.published_at IS NULL OR $1::boolean)
+            AND NOT EXISTS (SELECT FROM events.outbox_bit(d.subscriber, e.id))
+            OR EXISTS (
+                SELECT FROM events.outbox_owed w
+                WHERE w.aggregate_type = e.aggregate_type
+                    AND w.aggregate_id = e.aggregate_id
+                    AND w.subscriber = d.subscriber
+                    AND w.next_retry_at < 'infinity'
+                    AND (w.outbox_id = e.id OR w.onward AND w.outbox_id < e.id)
+            )
+        FROM events.outbox e
+        WHERE e.id = d.id
+    ), false)::boolean AS undelivered
+FROM (
+    SELECT
+        generate_subscripts($2::bigint[], 1)::int AS position,
+        unnest($2::bigint[]) AS id,
+        unnest($3::text[]) AS subscriber
+) d
+WHERE (
+    SELECT true FROM events.outbox_receipt r WHERE r.outbox_id = d.id AND r.subscriber = d.subscriber
+) IS NULL
+`
+
+type MissingReceiptsParams struct {
+	Named       bool
+	Ids         []int64
+	Subscribers []string
+}
+
+type MissingReceiptsRow struct {
+	Position    int32
+	Undelivered bool
+}
+
+// Returns the given deliveries that have no receipt. `position` is the index in the arrays, from 1.
+// `undelivered` says whether events.outbox_complete would let a handler's transaction go ahead.
+// Indexes: outbox_receipt_pkey, outbox_pkey, outbox_mark_pkey, outbox_owed_aggregate_idx.
+func (q *Queries) MissingReceipts(ctx context.Context, arg MissingReceiptsParams) ([]MissingReceiptsRow, error) {
+	rows, err := q.db.Query(ctx, MissingReceipts, arg.Named, arg.Ids, arg.Subscribers)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []MissingReceiptsRow{}
+	for rows.Next() {
+		var i MissingReceiptsRow
+		if err := rows.Scan(&i.Position, &i.Undelivered); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const ServerRun = `-- name: ServerRun :one
+SELECT
+    pg_postmaster_start_time()::timestamptz AS server_started,
+    concat(CASE WHEN to_regproc('aurora_version') IS NULL THEN pg_last_wal_replay_lsn() END)::text
+        AS server_recovered
+`
+
+type ServerRunRow struct {
+	ServerStarted   pgtype.Timestamptz
+	ServerRecovered string
+}
+
+// Returns what identifies the present run of the server: see pgsession.Server.
+func (q *Queries) ServerRun(ctx context.Context) (ServerRunRow, error) {
+	row := q.db.QueryRow(ctx, ServerRun)
+	var i ServerRunRow
+	err := row.Scan(&i.ServerStarted, &i.ServerRecovered)
+	return i, err
 }
 
 const UnsettledReceipts = `-- name: UnsettledReceipts :many

@@ -30,14 +30,15 @@ var (
 	errNotCommitted   = errors.New("the handler returned nil, but the transaction or savepoint in which it called Complete was not committed")
 )
 
-// errIDReused rolls back a receipt that might refer to the wrong event. A receipt identifies its
-// event only by id, and ids can be reused after a failover or restore. The worker fetches the event
-// again if it still exists.
-var errIDReused = dispatch.RetryAfter(time.Second, errors.New("complete: the server or its sequence was restarted, so the event is read again"))
+// errRestarted rolls back a transaction if the database may have lost commits since the fetch. The
+// event's id, by which a receipt identifies it, may then belong to another event. And the writes
+// for the aggregate's earlier events may be gone, which must be repeated first. The worker fetches
+// the event again if it still exists.
+var errRestarted = dispatch.RetryAfter(time.Second, errors.New("complete: the server or its sequence was restarted, so the event is read again"))
 
 // completeSQL writes receipts: the records that a subscriber has handled events. It returns the
-// outbox's namespace, whether all receipts are new, the server's start time in microseconds, the
-// transaction's id, and the session's default isolation level.
+// outbox's namespace, whether all receipts are new, the server's run (see [pgsession.Server]) with
+// its start time in microseconds, the transaction's id, and the session's default isolation level.
 //
 // The subscriber's name is sent in hex, because the service controls the connection's encoding.
 // convert_from gives it the collation "C", with which the function could use no index on names.
@@ -48,8 +49,8 @@ var errIDReused = dispatch.RetryAfter(time.Second, errors.New("complete: the ser
 // process would keep the receipt locked, and block the replica that takes over. The others end a
 // statement that the call has given up: see timeouts.go.
 var completeSQL = `
-SELECT c.namespace::text, c.first, (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, txid_current(),
-    current_setting('default_transaction_isolation')
+SELECT c.namespace::text, c.first, (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint,
+    ` + pgsession.RecoveredSQL + `, txid_current(), current_setting('default_transaction_isolation')
 FROM events.outbox_complete(
     CASE WHEN txid_current() IS NOT NULL
           AND set_config('outbox.registration', $3::text, true) IS NOT NULL
@@ -123,18 +124,25 @@ func Complete(ctx context.Context, query publish.Query) error {
 	return err
 }
 
-// Confirm fails unless the receipt of [Complete] is committed. subscriber is the stored name. If
-// the query fails, the retry costs no attempt, and Complete then gives the answer.
+// Confirm fails unless the receipt of [Complete] is committed. subscriber is the stored name. The
+// retry costs no attempt if a query fails, or if the server may have lost the commit.
 func Confirm(ctx context.Context, pool pgsession.Pool, subscriber string, e *event.Event) error {
 	queries := eventsdb.New(pgsession.Statements(pool))
-	committed, err := queries.HasReceipt(ctx, eventsdb.HasReceiptParams{ID: e.ID, Subscriber: subscriber})
-	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+	_, err := queries.HasReceipt(ctx, eventsdb.HasReceiptParams{ID: e.ID, Subscriber: subscriber})
+	if err == nil {
+		return nil
+	}
+	var run eventsdb.ServerRunRow
+	if errors.Is(err, pgx.ErrNoRows) {
+		run, err = queries.ServerRun(ctx)
+	}
+	switch {
+	case err != nil:
 		return dispatch.RetryAfter(freeRetryDelay, fmt.Errorf("check that the handler has committed: %w", err))
+	case pgsession.ServerChanged(ctx, pgsession.Server{Started: run.ServerStarted.Time, Recovered: run.ServerRecovered}):
+		return errRestarted
 	}
-	if !committed {
-		return errNotCommitted
-	}
-	return nil
+	return errNotCommitted
 }
 
 // receipt is what a caller needs of the result of [completeSQL].
@@ -150,7 +158,8 @@ func readReceipt(ctx context.Context, row pgx.Row) (r receipt, err error) {
 	var namespace uuid.UUID
 	var isFirstDelivery sql.NullBool // NULL if the id belongs to another event
 	var serverStart int64
-	err = row.Scan(&namespace, &isFirstDelivery, &serverStart, &r.txID, &r.defaultIsolation)
+	var server pgsession.Server
+	err = row.Scan(&namespace, &isFirstDelivery, &serverStart, &server.Recovered, &r.txID, &r.defaultIsolation)
 	if err != nil {
 		return r, publish.Explain("complete", "EXECUTE on function events.outbox_complete", err)
 	}
@@ -160,10 +169,9 @@ func readReceipt(ctx context.Context, row pgx.Row) (r receipt, err error) {
 		return r, errors.New("complete: the transaction is not in the database that the event comes from")
 	}
 
-	// The id may have been reused if the server has restarted or changed since the fetch.
-	serverStartAtFetch, known := pgsession.ServerOf(ctx)
-	if !isFirstDelivery.Valid || known && serverStartAtFetch.UnixMicro() != serverStart {
-		return r, errIDReused
+	server.Started = time.UnixMicro(serverStart)
+	if !isFirstDelivery.Valid || pgsession.ServerChanged(ctx, server) {
+		return r, errRestarted
 	}
 
 	if !isFirstDelivery.Bool {

@@ -127,11 +127,14 @@ func TestReceiptBelongsToItsEvent(t *testing.T) {
 
 	l.simulate("the server must be the one of the fetch", 1, func(t *testing.T, s *service) {
 		s.subscribe(s.handler("pool", succeed))
-		var started time.Time
-		expect.NoError(t, s.pool.QueryRow(s.ctx, "SELECT pg_postmaster_start_time()").Scan(&started))
-		s.ctx = pgsession.WithServer(s.ctx, started.Add(-time.Microsecond))
+		var server pgsession.Server
+		row := s.pool.QueryRow(s.ctx, "SELECT pg_postmaster_start_time(), "+pgsession.RecoveredSQL)
+		expect.NoError(t, row.Scan(&server.Started, &server.Recovered))
+		s.ctx = pgsession.WithServer(s.ctx, pgsession.Server{Started: server.Started.Add(-time.Microsecond), Recovered: server.Recovered})
 		s.deliver(free, "the event is read again")
-		s.ctx = pgsession.WithServer(s.ctx, started)
+		s.ctx = pgsession.WithServer(s.ctx, pgsession.Server{Started: server.Started, Recovered: "0/1"})
+		s.deliver(free, "the event is read again")
+		s.ctx = pgsession.WithServer(s.ctx, server)
 		s.deliver(delivered, "")
 	})
 

@@ -88,13 +88,13 @@ const (
 
 // Ownership is a session that holds the lock.
 type Ownership struct {
-	Conn          *pgx.Conn
-	Hold          *session.Hold // holds the lock instead of Conn behind a pooler; otherwise nil
-	PID           int32         // the backend that holds the lock
-	ServerStarted time.Time     // when the PostgreSQL server was started
-	GroupNumber   int16         // the number from which the group's lock keys are derived
-	RoundTrip     time.Duration // an initial measurement of the network latency
-	locks         partitionLocks
+	Conn        *pgx.Conn
+	Hold        *session.Hold // holds the lock instead of Conn behind a pooler; otherwise nil
+	PID         int32         // the backend that holds the lock
+	Server      pgsession.Server
+	GroupNumber int16         // the number from which the group's lock keys are derived
+	RoundTrip   time.Duration // an initial measurement of the network latency
+	locks       partitionLocks
 }
 
 // Acquire blocks until this worker holds the group's lock, reconnecting as needed. It returns nil
@@ -251,7 +251,8 @@ func (e *Elector) try(ctx context.Context, conn *pgx.Conn) (*Ownership, error) {
 	if err != nil {
 		return nil, fmt.Errorf("set up the owner's session: %w", err)
 	}
-	return &Ownership{Conn: conn, PID: result.Pid, ServerStarted: tuned.ServerStarted.Time, RoundTrip: time.Since(began)}, nil
+	server := pgsession.Server{Started: tuned.ServerStarted.Time, Recovered: tuned.ServerRecovered}
+	return &Ownership{Conn: conn, PID: result.Pid, Server: server, RoundTrip: time.Since(began)}, nil
 }
 
 // hashSample is used to verify that the server and the worker compute the same partitions. It can

@@ -77,7 +77,8 @@ func (e *Elector) tryHold(ctx context.Context, conns session.HoldConns) (*Owners
 	}
 	pgsession.PinToServer(conns.Work, result.ServerStarted)
 	hold := session.NewHold(ctx, conns, locks)
-	return &Ownership{Conn: conns.Work, Hold: hold, PID: result.Pid, ServerStarted: result.ServerStarted.Time}, nil
+	server := pgsession.Server{Started: result.ServerStarted.Time, Recovered: result.ServerRecovered}
+	return &Ownership{Conn: conns.Work, Hold: hold, PID: result.Pid, Server: server}, nil
 }
 
 // watchLock records whether the lock is held, and rolls tx back. It must not take the lock even

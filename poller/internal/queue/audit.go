@@ -70,7 +70,7 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 		queued += len(l.queue)
 
 		_, inReloads := ls.reloads.subsetFor(&l.reloadState)[&l.reloadState]
-		mustReload := l.deferred.nonEmpty && len(l.queue) == 0 && l.held == nil && l.owed == 0
+		mustReload := l.deferred.nonEmpty && len(l.queue) == 0 && l.held == nil && l.awaited == 0
 		listed := slices.Contains(ready, l)
 		free := l.current == nil && l.held == nil
 		switch {
@@ -78,7 +78,7 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 			return fmt.Errorf("a lane's place on the ready lists is wrong: %+v", l)
 		case l.needsReload != inReloads, mustReload && !inReloads, !l.deferred.nonEmpty && inReloads:
 			return fmt.Errorf("a lane's reload request is wrong: %+v", l)
-		case len(l.queue) == 0 && !l.deferred.nonEmpty && free && l.owed == 0:
+		case len(l.queue) == 0 && !l.deferred.nonEmpty && free && l.awaited == 0:
 			return fmt.Errorf("an idle lane was not deleted: %+v", l)
 		}
 	}

@@ -33,7 +33,7 @@ import (
 //
 // An owed event (a retry or replay, with a row in events.outbox_owed) also blocks its successors.
 // So a lane defers new events while it has owed events in flight, and reloads when the outcomes of
-// the owed events are committed.
+// the owed events are committed. [Lanes.AwaitInFlight] makes a lane wait in the same way.
 //
 // An event is in flight from the time it is queued until it is settled, that is, until its outcome
 // is committed. The fetch loop applies settlements only between two statements.
@@ -129,7 +129,7 @@ type lane struct {
 	call    flow.Call // handler call that delivers current
 	isProbe bool      // whether that call is a probe of flow control
 	joined  bool      // whether current shares another lane's batch and slot
-	owed    int       // owed events in flight; always 0 without head-of-line blocking
+	awaited int       // events in flight that the lane's new events wait for
 	began   time.Time // when current got its slot; set only if the subscriber yields
 }
 
@@ -193,7 +193,7 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 // covers reports whether the event is already accounted for: it is either blocked, or within the
 // range that the lane will reload.
 func (l *lane) covers(id int64) bool {
-	return l.held != nil || l.owed > 0 || l.deferred.contains(id)
+	return l.held != nil || l.awaited > 0 || l.deferred.contains(id)
 }
 
 // InFlight returns the events that are fetched but not yet settled.
@@ -340,6 +340,25 @@ func (ls *Lanes) Discard() {
 	ls.discardPartitions(partition.All)
 }
 
+// AwaitInFlight makes each lane defer its new events until those in flight are settled, and then
+// reload from there. Call it on a new session, after [Lanes.Discard]. The database may have lost the
+// transactions that have handled those events, and no later event may take effect before they do.
+func (ls *Lanes) AwaitInFlight() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, r := range ls.inFlight {
+		if r.skipped() {
+			continue
+		}
+		r.reloadAfterSettle = true
+		if !r.awaited {
+			r.awaited = true
+			r.lane = ls.laneFor(r.Aggregate) // The former lane is deleted if it became idle.
+			r.lane.awaited++
+		}
+	}
+}
+
 // SetPartitions sets the partitions that this worker handles, and drops the queued events of the
 // partitions that it has lost.
 func (ls *Lanes) SetPartitions(partitions partition.Set) {
@@ -381,7 +400,7 @@ func (ls *Lanes) discardPartitions(partitions partition.Set) {
 		for _, r := range queue {
 			ls.drop(r)
 		}
-		if l.current == nil && l.held == nil && l.owed == 0 {
+		if l.current == nil && l.held == nil && l.awaited == 0 {
 			delete(ls.byKey, key)
 		}
 	}
@@ -456,8 +475,9 @@ func (ls *Lanes) insert(l *lane, r *Row) {
 	l.queue = slices.Insert(l.queue, at, r)
 	r.lanes = ls
 	r.lane = l
-	if r.Owed && ls.limits.BlockOnFailure {
-		l.owed++
+	r.awaited = r.Owed && ls.limits.BlockOnFailure
+	if r.awaited {
+		l.awaited++
 	}
 	ls.countQueued(1, r)
 	ls.addInFlight(r)
@@ -492,8 +512,8 @@ func (ls *Lanes) forget(r *Row) {
 	if r.settling {
 		ls.account.settling -= r.size()
 	}
-	if r.Owed && ls.limits.BlockOnFailure {
-		r.lane.owed--
+	if r.awaited {
+		r.lane.awaited--
 	}
 	if r.countsAsUnsettled {
 		ls.unsettled--
@@ -506,6 +526,8 @@ func (ls *Lanes) settle(s *Settlement) {
 	ls.forget(r)
 	if l := r.lane; l != nil && (l.held == r || (r.Owed && ls.limits.BlockOnFailure)) {
 		ls.release(l, s)
+	} else if r.awaited {
+		ls.reconcile(l)
 	}
 	// A write has no effect if another worker settled the event, or if an earlier write succeeded
 	// but its response was lost. Only the database knows the event's state then, so reload it.
@@ -546,9 +568,9 @@ func (ls *Lanes) reconcile(l *lane) {
 	}
 
 	nextIsDeferred := l.deferred.nonEmpty && (len(l.queue) == 0 || l.deferred.first < l.queue[0].ID)
-	ls.reloads.set(&l.reloadState, nextIsDeferred && l.held == nil && l.owed == 0)
+	ls.reloads.set(&l.reloadState, nextIsDeferred && l.held == nil && l.awaited == 0)
 
-	if free && len(l.queue) == 0 && !l.deferred.nonEmpty && l.owed == 0 {
+	if free && len(l.queue) == 0 && !l.deferred.nonEmpty && l.awaited == 0 {
 		delete(ls.byKey, l.key)
 	}
 }

@@ -103,7 +103,9 @@ type Row struct {
 	settling bool
 	// countsAsUnsettled is true if the row's outcome counts against [Limits.Unsettled].
 	countsAsUnsettled bool
-	// reloadAfterSettle is true if the event became due again while it was in flight.
+	// awaited is true if the lane defers its new events until this row is settled.
+	awaited bool
+	// reloadAfterSettle is true if the event may be due again although its outcome is committed.
 	reloadAfterSettle bool
 }
 
@@ -258,6 +260,9 @@ type Settlement struct {
 	Reissued bool
 	// Fenced is true if the row's registration has ended. Nothing was written.
 	Fenced bool
+	// Undone is true if the database lacks the transaction of this success, or of an earlier one in
+	// its lane. Nothing was written, and Applied is false, so the lane reloads the event.
+	Undone bool
 	// RetryAt is the committed next_retry_at of a retry.
 	RetryAt pgtype.Timestamptz
 	// DueAt approximates RetryAt on this process's clock.

@@ -37,6 +37,9 @@ func (s *Set) each(do func(*Lanes)) {
 // now.
 func (s *Set) Discard() { s.each((*Lanes).Discard) }
 
+// AwaitInFlight calls [Lanes.AwaitInFlight] for each subscriber.
+func (s *Set) AwaitInFlight() { s.each((*Lanes).AwaitInFlight) }
+
 // Next returns the next event to handle, or nil. It serves the subscribers round-robin, so that
 // fast subscribers advance together and can keep sharing fetches.
 func (s *Set) Next() *Row {

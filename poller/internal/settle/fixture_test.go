@@ -261,7 +261,7 @@ func flagsOf(done []queue.Settlement) (list []string) {
 	for _, s := range done {
 		flags := map[string]bool{
 			"dead": s.Dead, "fenced": s.Fenced, "orphaned": s.Orphaned, "reissued": s.Reissued,
-			"scheduled": s.RetryAt.Valid, "unapplied": !s.Applied,
+			"scheduled": s.RetryAt.Valid, "unapplied": !s.Applied && !s.Undone, "undone": s.Undone,
 		}
 		maps.DeleteFunc(flags, func(_ string, set bool) bool { return !set })
 		list = append(list, strings.Join(append([]string{fmt.Sprint(s.Row.ID)}, slices.Sorted(maps.Keys(flags))...), " "))

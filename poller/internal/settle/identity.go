@@ -21,12 +21,15 @@ import (
 // occurred_at and aggregate_id. If the server has changed since the fetch, it also compares the
 // types and the payload.
 
-// Loss describes how a fetched event has disappeared from the database. Zero means that it has not.
+// Loss says why an outcome is not written. Zero means that it is.
 type Loss int8
 
 const (
-	Deleted  Loss = iota + 1 // no row has the id
-	Reissued                 // a different event has the id
+	Deleted     Loss = iota + 1 // no row has the id
+	Reissued                    // a different event has the id
+	Consumed                    // the success has no receipt, because the event is already delivered
+	Uncommitted                 // the success has no receipt, and the event is undelivered
+	Behind                      // an earlier success of the lane is Uncommitted
 )
 
 // FindLost returns the rows whose events no longer exist in the database.

@@ -75,6 +75,7 @@ type Store struct {
 	Target
 	stamper         *Stamper
 	wantedElsewhere wantedElsewhere
+	misses          misses
 	sawLocks        bool // whether the previous batch contained locked events
 
 	// noSplitUntil is the time until which [Store.markPublished] uses only one connection.
@@ -166,11 +167,12 @@ func (st *Store) write(ctx context.Context, batch []queue.Outcome) ([]queue.Sett
 	if err != nil {
 		return nil, err
 	}
+	st.misses.record(w.rules.Lost)
 	st.stamper.enqueue(w.Settle.MarkBlocks...)
 	return done, nil
 }
 
-var errUnrecognised = errors.New("an event has just been deleted or replaced")
+var errUnrecognised = errors.New("an event has just been deleted, replaced or settled")
 
 // commit writes the outcomes of the events that still exist. It returns the planned writes, even on
 // error. If escape is true, error texts are escaped, because the database's encoding cannot
@@ -208,8 +210,8 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 type planner func(lost map[*queue.Row]Loss) *Writes
 
 // commitBits writes a batch to events.outbox_mark and events.outbox_owed, normally in one
-// statement. If an event was deleted or replaced since the fetch (see identity.go), commitBits
-// looks up the lost events and retries without them.
+// statement. If an event was deleted or replaced since the fetch (see identity.go), or a receipt is
+// missing (see receipts.go), commitBits looks up those events and retries without them.
 func (st *Store) commitBits(ctx context.Context, batch []queue.Outcome, plan planner) error {
 	q := st.queries()
 	if err := writeBitsAndOwed(ctx, q, plan(nil), identify(batch, nil)); !errors.Is(err, errUnrecognised) {
@@ -225,13 +227,16 @@ func (st *Store) commitBits(ctx context.Context, batch []queue.Outcome, plan pla
 	if err != nil {
 		return err
 	}
+	if err := st.findMissingReceipts(ctx, q, batch, lost); err != nil {
+		return err
+	}
 	events := identify(batch, lost)
 	events.server = server
 	return writeBitsAndOwed(ctx, q, plan(lost), events)
 }
 
 // writeBitsAndOwed writes to events.outbox_mark and events.outbox_owed. It returns errUnrecognised
-// if any row no longer matches its identity in events.
+// if any row no longer matches its identity in events, or a receipt is missing.
 func writeBitsAndOwed(ctx context.Context, q *eventsdb.Queries, w *Writes, events identities) (err error) {
 	w.Settle.FirstIds, w.Settle.LastIds = events.ranges()
 	w.Settle.Identities = events.fingerprints
@@ -261,7 +266,14 @@ func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan 
 		if err != nil {
 			return err
 		}
-		if err := st.writeColumns(ctx, tx, q, plan(lost)); err != nil {
+		err = st.writeColumns(ctx, tx, q, plan(lost))
+		if errors.Is(err, errUnrecognised) { // A receipt is missing, and nothing was written.
+			if err := st.findMissingReceipts(ctx, q, batch, lost); err != nil {
+				return err
+			}
+			err = st.writeColumns(ctx, tx, q, plan(lost))
+		}
+		if err != nil {
 			return err
 		}
 		return q.Fence(ctx, eventsdb.FenceParams{Subscriber: st.Subscribers[0], Registration: registrationOf(batch)})

@@ -25,7 +25,7 @@ type Rules struct {
 	Columns bool
 	// wantedElsewhere holds the event types that other services subscribe to.
 	wantedElsewhere map[string]bool
-	// Lost holds the events that no longer exist. Nothing is written for them.
+	// Lost holds the events whose outcomes are not written.
 	Lost map[*queue.Row]Loss
 }
 
@@ -61,6 +61,10 @@ func PlanWrites(batch []queue.Outcome, rules Rules) *Writes {
 	var lastOrphan *queue.Row
 	for _, o := range batch {
 		r := o.Row
+		// A lone subscriber can have the bit of an event that lacks published_at, if it had company.
+		if rules.Lost[r] == Consumed && rules.Columns && !r.Marked {
+			w.addColumns(o)
+		}
 		if rules.Lost[r] != 0 {
 			continue
 		}
@@ -116,6 +120,10 @@ func (w *Writes) addOwed(o queue.Outcome) {
 	switch o.Result.Kind {
 	case dispatch.Delivered:
 		w.appendOwedRow(o.Row.ID, name, old, 0, DelayOfSuccess, "")
+		if needsReceipt(o) {
+			w.Settle.ReceiptIds = append(w.Settle.ReceiptIds, o.Row.ID)
+			w.Settle.ReceiptSubscribers = append(w.Settle.ReceiptSubscribers, name)
+		}
 	case dispatch.Retry:
 		w.appendOwedRow(o.Row.ID, name, old, newRetryCount(o), retryDelay(o).Microseconds(), o.Result.Error)
 	default:
@@ -213,7 +221,9 @@ func (w *Writes) Settlements(began time.Time) []queue.Settlement {
 			Marked:   !w.rules.Columns,
 			Reissued: w.rules.Lost[o.Row] == Reissued,
 		}
-		switch {
+		switch loss := w.rules.Lost[o.Row]; {
+		case loss == Uncommitted || loss == Behind:
+			s = queue.Settlement{Outcome: o, Undone: true}
 		case o.Result.Kind == dispatch.Retry:
 			s.RetryAt = dueAt[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}]
 			s.DueAt = began.Add(retryDelay(o))

@@ -1,0 +1,118 @@
+package settle
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/poller/internal/queue"
+)
+
+// The database can lose a transaction that a handler has committed: in an asynchronous failover, or
+// in a crash with synchronous_commit = off. So the statement that marks a transactional success
+// must find its receipt, and otherwise writes nothing. The store then looks up why the receipt is
+// missing, and writes the batch without that success.
+
+// needsReceipt reports whether o may be written only if its receipt exists.
+func needsReceipt(o queue.Outcome) bool { return o.Result.Receipt && !o.Result.Overruled }
+
+// findMissingReceipts adds to lost the successes in batch that have no receipt, and those that must
+// not be marked ahead of them.
+func (st *Store) findMissingReceipts(ctx context.Context, q *eventsdb.Queries, batch []queue.Outcome, lost map[*queue.Row]Loss) error {
+	var rows []*queue.Row
+	p := eventsdb.MissingReceiptsParams{Named: st.Group != ""}
+	for _, o := range batch {
+		if needsReceipt(o) && lost[o.Row] == 0 {
+			rows = append(rows, o.Row)
+			p.Ids = append(p.Ids, o.Row.ID)
+			p.Subscribers = append(p.Subscribers, st.Subscribers[o.Row.Subscriber])
+		}
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	missing, err := q.MissingReceipts(ctx, p)
+	if err != nil {
+		return fmt.Errorf("look for receipts: %w", err)
+	}
+
+	for _, m := range missing {
+		loss := Consumed
+		if m.Undelivered {
+			loss = Uncommitted
+		}
+		lost[rows[m.Position-1]] = loss
+	}
+	st.misses.giveUp(batch, lost)
+	holdBackSuccessors(batch, lost)
+	return nil
+}
+
+// holdBackSuccessors adds to lost the successes that follow an [Uncommitted] one in their lane.
+// batch must be in id order.
+func holdBackSuccessors(batch []queue.Outcome, lost map[*queue.Row]Loss) {
+	type lane struct {
+		subscriber int
+		aggregate  queue.Aggregate
+	}
+	broken := make(map[lane]bool)
+	for _, o := range batch {
+		l := lane{o.Row.Subscriber, o.Row.Aggregate}
+		handled := o.Result.Kind == dispatch.Delivered && !o.Row.Unwanted
+		switch {
+		case lost[o.Row] == Uncommitted:
+			broken[l] = true
+		case lost[o.Row] == 0 && broken[l] && handled:
+			lost[o.Row] = Behind
+		}
+	}
+}
+
+// maxMisses is how often an event is handled again on one session of the owner. A failover or a
+// crash ends that session, so a receipt that keeps missing is the handler's fault. Without a limit,
+// a handler that rolls the receipt back and commits its own writes would repeat them forever.
+const maxMisses = 2
+
+// neverCommits replaces a success whose receipt has been missing more than [maxMisses] times.
+var neverCommits = &dispatch.Outcome{
+	Kind:  dispatch.Dead,
+	Error: "the handler keeps succeeding, but the record of the delivery is not committed; it must not end its transaction, or use a copy of the database",
+}
+
+// misses counts the [Uncommitted] successes of the events from one origin.
+type misses struct {
+	origin *queue.Origin
+	counts map[delivery]int
+}
+
+// delivery identifies one event for one subscriber.
+type delivery struct {
+	subscriber int
+	id         int64
+}
+
+// record counts the misses of a batch that has been written.
+func (m *misses) record(lost map[*queue.Row]Loss) {
+	for r, loss := range lost {
+		if loss != Uncommitted {
+			continue
+		}
+		if r.Origin != m.origin {
+			*m = misses{origin: r.Origin, counts: make(map[delivery]int)}
+		}
+		m.counts[delivery{r.Subscriber, r.ID}]++
+	}
+}
+
+// giveUp turns the successes in batch that have missed too often into dead letters, and removes
+// them from lost.
+func (m *misses) giveUp(batch []queue.Outcome, lost map[*queue.Row]Loss) {
+	for i, o := range batch {
+		r := o.Row
+		if lost[r] == Uncommitted && r.Origin == m.origin && m.counts[delivery{r.Subscriber, r.ID}] >= maxMisses {
+			batch[i].Result = neverCommits
+			delete(lost, r)
+		}
+	}
+}
