@@ -57,9 +57,10 @@ func TestPoolOfAService(t *testing.T) {
 			db.SetDefaults(t, "default_transaction_isolation = 'repeatable read'", "DateStyle = German")
 			db.Exec(t, `ALTER TABLE events.outbox ADD CHECK (published_at IS NULL OR current_setting('transaction_isolation') = 'read committed')`)
 			pool := poolOf(t, db.URL+"&default_query_exec_mode="+mode, 4)
+			forHandler := directPoolOf(t, db.URL+"&default_transaction_isolation=read%20committed&default_query_exec_mode="+mode, 4)
 			w := startWorker(t, outbox.Config{Pool: pool, Retry: dispatch.Ladder(time.Millisecond)}, func(w *outbox.Worker) {
 				w.Subscribe("Plain", "test", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
-				w.Subscribe("Placed", "test", outbox.TypedTx(pool, func(_ context.Context, _ pgx.Tx, e *outbox.Event, _ struct{}) error {
+				w.Subscribe("Placed", "test", outbox.TypedTx(forHandler, func(_ context.Context, _ pgx.Tx, e *outbox.Event, _ struct{}) error {
 					if e.Attempt == 1 {
 						return errors.New("not yet")
 					}

@@ -85,7 +85,7 @@ func TestRoundTripsOfATransaction(t *testing.T) {
 		{"pgx", pgx.QueryExecModeExec, 2, true, 3},
 		{"pgx", pgx.QueryExecModeSimpleProtocol, 2, true, 3},
 		{"pgx", pgx.QueryExecModeDescribeExec, 2, true, 4},
-		{"custom", pgx.QueryExecModeCacheStatement, 2, false, 5},
+		{"custom", pgx.QueryExecModeCacheStatement, 2, false, 4},
 		{"sql", pgx.QueryExecModeCacheStatement, 1, false, 4},
 		{"own", pgx.QueryExecModeCacheStatement, 2, false, 4},
 	} {
@@ -95,8 +95,6 @@ func TestRoundTripsOfATransaction(t *testing.T) {
 			db := pgtest.Database(t)
 			db.Exec(t, "CREATE TABLE effect (event BIGINT)")
 			backlog(t, db, "Paid", events)
-			name := pgx.Identifier{db.Pool.Config().ConnConfig.Database}.Sanitize()
-			db.Exec(t, "ALTER DATABASE "+name+" SET default_transaction_isolation = serializable")
 			address := db.URL
 			if c.pooler {
 				address = db.PgBouncer(t).URL

@@ -8,7 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/lib/pause"
@@ -291,26 +295,42 @@ func TestClosedPoolEndsRun(t *testing.T) {
 	}
 }
 
-func TestStricterIsolationIsLoggedOnce(t *testing.T) {
+func TestStricterIsolationIsRefused(t *testing.T) {
 	t.Parallel()
-	for level, want := range map[string]int{"read committed": 0, "repeatable read": 2, "serializable": 2} {
-		t.Run(level, func(t *testing.T) {
-			t.Parallel()
-			db := pgtest.Database(t)
-			db.Exec(t, "CREATE TABLE effect (event BIGINT)")
-			db.SetDefaults(t, "default_transaction_isolation = '"+level+"'")
-			handlers := transactionalHandlers(t, poolOf(t, db.URL, 4))
-			w := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
-				w.Subscribe("Paid", "plain", handlers["pgx"])
-				w.Subscribe("Paid", "wrapped", outbox.HandlerFunc(handlers["sql"].Handle), outbox.Transactional())
-				w.Subscribe("Paid", "chooses", handlers["own"], outbox.Transactional())
-			})
-			backlog(t, db, "Paid", 5)
-			eventually(t, db.Pool, 0, "published_at IS NULL")
-			if got := strings.Count(w.log.String(), "isolation_lowered"); got != want {
-				t.Errorf("%d warnings, want %d", got, want)
-			}
-		})
+	const cure = "default_transaction_isolation='read committed'"
+	db := pgtest.Database(t)
+	db.Exec(t, "CREATE TABLE effect (event BIGINT)")
+	backlog(t, db, "Paid", 5)
+	db.SetDefaults(t, "default_transaction_isolation = serializable")
+	atLevel := func(level string) *pgxpool.Pool {
+		return directPoolOf(t, db.URL+"&default_transaction_isolation="+level, 4)
+	}
+	newWorker := func(h outbox.Handler) *outbox.Worker {
+		w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL}))
+		expect.NoError(t, err)
+		expect.NoError(t, w.Subscribe("Paid", "ledger", h, outbox.Transactional()))
+		return w
+	}
+
+	for _, pool := range []*pgxpool.Pool{directPoolOf(t, db.URL, 4), atLevel("repeatable%20read")} {
+		handlers := transactionalHandlers(t, pool)
+		shared := outbox.TypedTxBatch(pool, func(context.Context, pgx.Tx, *outbox.Event, any) error { return nil })
+		for _, h := range []outbox.Handler{handlers["pgx"], handlers["sql"], handlers["custom"], shared} {
+			w := newWorker(h)
+			expect.Error(t, w.DryRun(t.Context()), cure)
+			_, err := w.Drain(t.Context())
+			expect.Error(t, err, cure)
+			expect.Error(t, w.Run(t.Context()), cure)
+		}
+	}
+	expect.NoError(t, compareRows(t, db.Pool, "effect", 0, "true"))
+
+	cured := transactionalHandlers(t, atLevel("read%20committed"))
+	for _, kind := range []string{"pgx", "sql", "custom"} {
+		drained, err := newWorker(cured[kind]).Drain(t.Context())
+		expect.NoError(t, err)
+		expect.Equal(t, kind+": delivered events", drained.Delivered, 5)
+		backlog(t, db, "Paid", 5)
 	}
 }
 

@@ -68,3 +68,9 @@ WHERE s.name = sqlc.arg(subscriber)::text
             AND w.subscriber = s.name
             AND (w.onward OR w.next_retry_at = 'infinity')
     );
+
+-- name: DefaultIsolation :one
+-- Returns the isolation level that the session has from its database, its role or its URL.
+SELECT s.reset_val::text
+FROM pg_catalog.pg_settings s
+WHERE s.name = 'default_transaction_isolation';

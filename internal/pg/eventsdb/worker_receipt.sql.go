@@ -11,6 +11,20 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
+const DefaultIsolation = `-- name: DefaultIsolation :one
+SELECT s.reset_val::text
+FROM pg_catalog.pg_settings s
+WHERE s.name = 'default_transaction_isolation'
+`
+
+// Returns the isolation level that the session has from its database, its role or its URL.
+func (q *Queries) DefaultIsolation(ctx context.Context) (string, error) {
+	row := q.db.QueryRow(ctx, DefaultIsolation)
+	var s_reset_val string
+	err := row.Scan(&s_reset_val)
+	return s_reset_val, err
+}
+
 const HasReceipt = `-- name: HasReceipt :one
 
 SELECT true AS committed

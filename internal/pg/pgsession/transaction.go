@@ -88,7 +88,7 @@ func Begin(ctx context.Context, on Beginner, k Kind) (pgx.Tx, error) {
 		return outermost.BeginTx(ctx, pgx.TxOptions{BeginQuery: string(k)})
 	}
 	tx, err := on.Begin(ctx)
-	if err != nil || !hasBeginTx && k != Handler {
+	if err != nil || !hasBeginTx {
 		return tx, err
 	}
 	if _, err := tx.Exec(ctx, strings.Replace(string(k), "BEGIN", "SET TRANSACTION", 1)); err != nil {

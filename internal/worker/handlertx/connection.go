@@ -105,7 +105,7 @@ type batchSender interface {
 // begin takes one round trip, unless db has a custom Begin.
 func (c *pgxConnection) begin(ctx context.Context, args []any, read func(pgx.Row) error) (_ pgx.Tx, err error) {
 	if pgsession.IsCustomType(c.db) {
-		tx, err := pgsession.Begin(ctx, c.db, pgsession.Handler)
+		tx, err := c.db.Begin(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -23,7 +23,7 @@ func TestEachKindOfDatabase(t *testing.T) {
 	}{
 		"pool":       {3, "must not commit or roll back"},
 		"connection": {3, "must not commit or roll back"},
-		"own type":   {5, "must not commit or roll back"},
+		"own type":   {4, "must not commit or roll back"},
 		"pgx":        {4, "must not commit or roll back"},
 		"lenient":    {5, "the commit was a rollback"},
 	} {

@@ -202,8 +202,7 @@ func (c *call[Tx]) transact(ctx context.Context) (t try) {
 	e, _ := event.FromContext(ctx)
 	var r receipt
 	tx, err := c.conn.begin(ctx, completeArgs(ctx, statementLimit(ctx), e), func(row pgx.Row) error {
-		r, t.receiptErr = readReceipt(ctx, row)
-		warnOfIsolation(ctx, r.defaultIsolation)
+		r, t.receiptErr = c.handler.readReceipt(ctx, row)
 		return t.receiptErr
 	})
 	if err != nil {
@@ -233,6 +232,8 @@ func (c *call[Tx]) judge(ctx context.Context, completion *dispatch.Completion, t
 		completion.Done = true
 		completion.By = c.handler
 		return nil
+	case errors.Is(t.receiptErr, errStrictIsolation): // No event is at fault.
+		return dispatch.Unavailable(t.err)
 	case errors.Is(t.err, ErrAlreadyDelivered):
 		return errFalseDuplicate
 	case ctx.Err() == nil && hasEnded(t.err):

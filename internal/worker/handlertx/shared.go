@@ -131,8 +131,7 @@ func (c *call[Tx]) beginShared(ctx, hooksCtx context.Context, events []*event.Ev
 	}
 	s = &sharedTx[Tx]{conn: c.conn, ctx: ctx, limit: statementLimit(ctx)}
 	s.tx, err = c.conn.begin(beginCtx, completeArgs(ctx, s.limit, events...), func(row pgx.Row) error {
-		r, err := readReceipt(event.NewContext(ctx, events[0]), row)
-		warnOfIsolation(ctx, r.defaultIsolation)
+		_, err := c.handler.readReceipt(event.NewContext(ctx, events[0]), row)
 		return err
 	})
 	if err != nil {

@@ -24,7 +24,7 @@ type Subscribers struct {
 	mu         sync.Mutex
 	admissions []*admission
 	pools      atomic.Pointer[[]handlerctx.Pool] // by subscriber index; set by SharePools
-	warned     sync.Map                          // of [warning]
+	warned     sync.Map                          // the subscribers that warnOfWrapper has logged
 }
 
 // WithAdmission returns opts, extended by an admission if h comes from [OnPGX] or [OnSQL].
@@ -51,17 +51,20 @@ func (s *Subscribers) WithAdmission(subscriber string, h dispatch.Handler, opts 
 // Handlers returns the number of a subscriber's transactional handlers.
 func (s *Subscribers) Handlers(subscriber string) int { return len(s.admissionsOf(subscriber)) }
 
-func (s *Subscribers) admissionsOf(subscriber string) []*admission {
+// all returns a copy of the admissions.
+func (s *Subscribers) all() []*admission {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(s.admissions), func(a *admission) bool { return a.subscriber != subscriber })
+	return slices.Clone(s.admissions)
+}
+
+func (s *Subscribers) admissionsOf(subscriber string) []*admission {
+	return slices.DeleteFunc(s.all(), func(a *admission) bool { return a.subscriber != subscriber })
 }
 
 // bounded returns the admissions whose pool is known.
 func (s *Subscribers) bounded() []*admission {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(s.admissions), func(a *admission) bool { return a.pool() == nil })
+	return slices.DeleteFunc(s.all(), func(a *admission) bool { return a.pool() == nil })
 }
 
 // SharePools registers each subscriber in the pools that its handlers use, and returns the limits

@@ -163,16 +163,6 @@ func TestWarnings(t *testing.T) {
 	t.Parallel()
 	l := newLedger(t, 0)
 
-	for _, level := range []string{"repeatable read", "serializable"} {
-		l.simulate("a default of "+level+" is logged once", 1, func(t *testing.T, s *service) {
-			s.config.ConnConfig.RuntimeParams["default_transaction_isolation"] = level
-			s.subscribe(s.handler("pool", succeed))
-			s.deliver(delivered, "")
-			s.deliver(delivered, "")
-			expect.Equal(t, "log", s.logged(), "isolation_lowered")
-		})
-	}
-
 	l.simulate("a wrapped handler cannot share transactions", 1, func(t *testing.T, s *service) {
 		s.subscribe(wrapped(handlertx.Shared(s.handler("own type", succeed))))
 		s.deliver(delivered, "")
@@ -184,4 +174,19 @@ func TestWarnings(t *testing.T) {
 		s.subscribe(wrapped(handlertx.Shared(s.handler("pool", once(run(deadlock))))))
 		s.deliver(delivered, "")
 	})
+}
+
+func TestCallNeverLowersTheIsolationLevel(t *testing.T) {
+	t.Parallel()
+	l := newLedger(t, 0)
+	for _, level := range []string{"repeatable read", "serializable"} {
+		for _, database := range []string{"pool", "connection", "own type", "pgx", "lenient"} {
+			l.simulate(database+" at "+level, 0, func(t *testing.T, s *service) {
+				s.config.ConnConfig.RuntimeParams["default_transaction_isolation"] = level
+				s.subscribe(s.handler(database, succeed))
+				s.deliver(outage, "default_transaction_isolation='read committed'")
+				expect.Equal(t, "calls", s.calls.Load(), 0)
+			})
+		}
+	}
 }

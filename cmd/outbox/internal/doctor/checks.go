@@ -348,12 +348,12 @@ func (e *Examination) checkSequence(ctx context.Context) (string, error) {
 	return "ids are allocated one by one, so events keep their order", err
 }
 
-// checkIsolation notes a default that the transactions of handlers do not follow.
+// checkIsolation notes a default that a worker refuses for transactional handlers.
 func (e *Examination) checkIsolation(context.Context) (string, error) {
 	if level := e.server.DefaultIsolation; level == "repeatable read" || level == "serializable" {
 		e.add("isolation", ResultNote, "",
-			"the default isolation level is %s, but TypedTx and TypedSQLTx handlers run at read committed: "+
-				"they must lock the rows that they rely on", level)
+			"the default isolation level is %s, so a worker with TypedTx or TypedSQLTx handlers starts "+
+				"only if their pool sets it to read committed", level)
 	}
 	return "transactional handlers run at the default isolation level", nil
 }
