@@ -2,7 +2,6 @@ package dispatch_test
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -259,21 +258,5 @@ func TestFirstEventsMayArriveTogether(t *testing.T) {
 	wg.Wait()
 	if wrapped != 1 {
 		t.Fatalf("middleware was built %d times, want once for the subscription", wrapped)
-	}
-}
-
-// webhook is a handler with a timeout for its requests.
-type webhook time.Duration
-
-func (webhook) Handle(context.Context, *event.Event) error { return nil }
-func (w webhook) RequestTimeout() time.Duration            { return time.Duration(w) }
-
-func TestSubscribeWarnsOnceOfAShorterRequestTimeout(t *testing.T) {
-	t.Parallel()
-	for own, want := range map[time.Duration]string{0: "", time.Second: "warn", time.Minute: "", time.Hour: ""} {
-		d, seen := newObserved(t, dispatch.Config{Timeout: time.Minute})
-		must(t, d.Subscribe("A", "hook", webhook(own)))
-		must(t, d.Subscribe("B", "hook", webhook(own)))
-		wantEqual(t, fmt.Sprintf("lines for %s within a minute", own), seen.levels(t, "webhook_timeout_shorter"), want)
 	}
 }

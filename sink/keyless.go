@@ -3,7 +3,6 @@ package sink
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
@@ -34,14 +33,6 @@ func (k keyless) Handle(ctx context.Context, e *event.Event) error {
 func (k keyless) BackPressure() bool {
 	s, ok := k.Sink.(dispatch.BackPressured)
 	return ok && s.BackPressure()
-}
-
-// RequestTimeout returns the timeout of a wrapped [Webhook], or 0 for another sink.
-func (k keyless) RequestTimeout() time.Duration {
-	if s, ok := k.Sink.(interface{ RequestTimeout() time.Duration }); ok {
-		return s.RequestTimeout()
-	}
-	return 0
 }
 
 // keylessBatches is keyless for a sink that also handles batches.

@@ -82,9 +82,9 @@ type WebhookConfig struct {
 	// selects 410, 413 and 422, and an empty slice makes no status permanent.
 	Permanent []int
 
-	// Timeout limits one request, from dialing until the response header arrives. Defaults to 30 s.
-	// The worker's handler timeout also applies, with the same outcome. The worker warns if that
-	// one is longer, because it then has no effect.
+	// Timeout limits one request, from dialing until the response header arrives. The worker's
+	// handler timeout also applies, with the same outcome. Defaults to that timeout, or to 30 s for
+	// a call whose context has no deadline.
 	Timeout time.Duration
 
 	// Concurrency is the number of idle connections to keep open. Set it to the worker's
@@ -140,7 +140,7 @@ type Webhook struct {
 	structured      bool
 	keys            secretfile.Keys
 	permanent       []int
-	timeout         time.Duration
+	timeout         time.Duration // 0 unless it was configured
 	connections     *connections
 	log             zerolog.Logger
 	warnedOfGone    *atomic.Bool
@@ -179,7 +179,7 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		structured:      cfg.Structured,
 		keys:            keys,
 		permanent:       permanent,
-		timeout:         cmp.Or(cfg.Timeout, defaultWebhookTimeout),
+		timeout:         cfg.Timeout,
 		connections:     newConnections(cfg.Transport, concurrency, maxAge),
 		log:             cfg.Log,
 		warnedOfGone:    new(atomic.Bool),
@@ -216,7 +216,7 @@ func (w *Webhook) Handle(ctx context.Context, e *event.Event) error {
 }
 
 func (w *Webhook) post(ctx context.Context, transport http.RoundTripper, e *event.Event) error {
-	reqCtx, cancel := context.WithTimeout(ctx, w.timeout)
+	reqCtx, cancel := w.requestContext(ctx)
 	defer cancel()
 	reqCtx, connecting := traceConnecting(reqCtx)
 
@@ -252,7 +252,7 @@ func (w *Webhook) post(ctx context.Context, transport http.RoundTripper, e *even
 	case ctx.Err() != nil:
 		return classify(fmt.Errorf("no answer: %w", ctx.Err()))
 	case reqCtx.Err() != nil:
-		return classify(fmt.Errorf("no answer within %s", w.timeout))
+		return classify(fmt.Errorf("no answer within %s", w.RequestTimeout()))
 	default:
 		return classify(secrets().HideError(describeTransportError(err)))
 	}
@@ -303,8 +303,17 @@ func (w *Webhook) request(ctx context.Context, e *event.Event) (*http.Request, e
 	return req, nil
 }
 
-// RequestTimeout returns [WebhookConfig].Timeout, or its default.
-func (w *Webhook) RequestTimeout() time.Duration { return w.timeout }
+// requestContext applies the default timeout only if ctx has no deadline. Otherwise the default
+// would cut off, and so repeat, the slow requests that a longer handler timeout allows.
+func (w *Webhook) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, hasDeadline := ctx.Deadline(); hasDeadline && w.timeout == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, w.RequestTimeout())
+}
+
+// RequestTimeout returns [WebhookConfig].Timeout, or its default for a call without a deadline.
+func (w *Webhook) RequestTimeout() time.Duration { return cmp.Or(w.timeout, defaultWebhookTimeout) }
 
 // CloseIdleConnections closes connections that no request is using.
 func (w *Webhook) CloseIdleConnections() { w.connections.closeIdle() }

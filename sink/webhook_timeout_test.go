@@ -1,54 +1,47 @@
 package sink_test
 
 import (
-	"strings"
+	"context"
+	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/rs/zerolog"
-
-	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/sink"
 )
 
-func TestWebhookTimeoutUndercutsTheHandlers(t *testing.T) {
+// silentTransport never responds.
+type silentTransport struct{}
+
+func (silentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	<-r.Context().Done()
+	return nil, r.Context().Err()
+}
+
+func TestWebhookTimeoutDefaultsToTheHandlers(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
-		webhook, handler, subscription time.Duration
-		warnings                       int
-	}{
-		"defaults":                   {},
-		"handler's raised":           {handler: time.Minute, warnings: 1},
-		"subscription's raised":      {subscription: time.Minute, warnings: 1},
-		"webhook's lowered":          {webhook: time.Second, warnings: 1},
-		"both raised":                {webhook: time.Minute, handler: time.Minute},
-		"handler's lowered":          {handler: time.Second},
-		"raised only for the others": {handler: time.Minute, subscription: 30 * time.Second},
+	for name, c := range map[string]struct{ webhook, handler, want time.Duration }{
+		"neither is set":      {want: 30 * time.Second},
+		"a long handler's":    {handler: time.Hour, want: time.Hour},
+		"a short handler's":   {handler: time.Second, want: time.Second},
+		"only the webhook's":  {webhook: time.Hour, want: time.Hour},
+		"a shorter webhook's": {webhook: time.Minute, handler: time.Hour, want: time.Minute},
+		"a longer webhook's":  {webhook: time.Hour, handler: time.Minute, want: time.Minute},
 	} {
-		webhook, err := sink.NewWebhook(sink.WebhookConfig{URL: "http://127.0.0.1/", Source: "/shop", Timeout: c.webhook})
-		if err != nil {
-			t.Fatal(err)
-		}
-		var options []dispatch.SubscribeOption
-		if c.subscription > 0 {
-			options = append(options, dispatch.WithTimeout(c.subscription))
-		}
-		for _, s := range []sink.Sink{webhook, sink.WithoutAggregateKey(webhook)} {
-			var logs strings.Builder
-			d, err := dispatch.New(dispatch.Config{Timeout: c.handler, Log: zerolog.New(&logs)})
-			if err != nil {
-				t.Fatal(err)
+		synctest.Test(t, func(t *testing.T) {
+			webhook, err := sink.NewWebhook(sink.WebhookConfig{URL: "http://127.0.0.1/", Timeout: c.webhook, Transport: silentTransport{}})
+			expect.NoError(t, err)
+			ctx := t.Context()
+			if c.handler > 0 {
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, c.handler)
+				defer cancel()
 			}
-			for _, eventType := range []string{"Paid", "Refunded"} {
-				for subscriber, h := range map[string]sink.Sink{"partner": s, "other": sink.WithoutAggregateKey(sink.Discard{})} {
-					if err := d.Subscribe(eventType, subscriber, h, options...); err != nil {
-						t.Fatal(err)
-					}
-				}
-			}
-			if n := strings.Count(logs.String(), "webhook_timeout_shorter"); n != c.warnings {
-				t.Errorf("%s, %T: %d warnings, want %d:\n%s", name, s, n, c.warnings, &logs)
-			}
-		}
+			began := time.Now()
+			expect.Error(t, webhook.Handle(ctx, new(event.Event)), "no answer")
+			expect.Equal(t, "timeout with "+name, time.Since(began), c.want)
+		})
 	}
 }
