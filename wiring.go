@@ -40,7 +40,7 @@ func (w *Worker) pool() pgsession.Pool { return w.database.Load().Pool }
 // open checks the subscriptions, connects, runs the start-up checks, and reads the database's
 // clock. role names the worker's first long-lived session.
 func (w *Worker) open(ctx context.Context, ifReset preflight.ResetPolicy, role string) (*database, error) {
-	if err := errors.Join(w.subscribeErrs...); err != nil {
+	if err := errors.Join(errors.Join(w.subscribeErrs...), context.Cause(w.usable)); err != nil {
 		return nil, err
 	}
 	connections, err := connect.New(ctx, w.cfg.connect())
@@ -110,8 +110,8 @@ func (w *Worker) ownerRole() string { return pgnames.OwnerRole(w.destination()) 
 
 // startTasks installs p as the worker's poller, and starts the background tasks that Run and Drain
 // share, plus extra. The tasks outlive ctx, so that they cover the graceful shutdown. Run p with
-// pollerCtx, which also ends if the service closes its pool. Call stop after the last outcome is
-// written.
+// pollerCtx, which also ends if the service closes its pool or calls Use too late. Call stop after
+// the last outcome is written.
 func (w *Worker) startTasks(
 	ctx context.Context, db *database, p *poller.Poller, l *listener.Listener, extra ...func(context.Context),
 ) (pollerCtx context.Context, stop func()) {
@@ -124,6 +124,7 @@ func (w *Worker) startTasks(
 	ctx = db.WithLoginBackoff(ctx)
 	pollerCtx, quit := context.WithCancelCause(w.health.Overdue.NewContext(w.transactional.NewContext(ctx)))
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	unwatch := context.AfterFunc(w.usable, func() { quit(context.Cause(w.usable)) })
 	var tasks sync.WaitGroup
 	tasks.Go(func() { quit(db.WatchPools(ctx)) })
 	tasks.Go(func() { db.monitor.Run(ctx) })
@@ -135,6 +136,7 @@ func (w *Worker) startTasks(
 		tasks.Go(func() { task(ctx) })
 	}
 	return pollerCtx, func() {
+		unwatch()
 		cancel()
 		tasks.Wait()
 		w.poller.Store(nil)

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/worker/connect"
 	"github.com/outbox/outbox/sink"
@@ -180,4 +181,37 @@ func TestYieldsToPool(t *testing.T) {
 	if want := []string{"plain", "mixed"}; !slices.Equal(got, want) {
 		t.Errorf("the subscribers %v yield, want %v: only ordinary handlers without a chosen concurrency", got, want)
 	}
+}
+
+func TestLateMiddlewareStopsTheWorker(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	newWorker := func() *Worker {
+		w, err := NewWorker(Config{DatabaseURL: db.URL, Group: "shop"})
+		expect.NoError(t, err)
+		expect.NoError(t, w.Subscribe("Paid", "mail", sink.Discard{}))
+		return w
+	}
+	late := func(next Handler) Handler { return next }
+	const want = "call Use before Run"
+
+	w := newWorker()
+	expect.NoError(t, w.DryRun(t.Context()))
+	w.Use(nil)
+	expect.NoError(t, w.DryRun(t.Context()))
+	w.Use(late)
+	expect.Error(t, w.DryRun(t.Context()), want)
+	_, err := w.Drain(t.Context())
+	expect.Error(t, err, want)
+	expect.Error(t, w.Run(t.Context()), want)
+
+	running := newWorker()
+	go func() {
+		select {
+		case <-running.Ready():
+			running.Use(late)
+		case <-t.Context().Done():
+		}
+	}()
+	expect.Error(t, running.Run(t.Context()), want)
 }

@@ -217,17 +217,15 @@ func TestMiddleware(t *testing.T) {
 
 func TestRegistrationEndsWithTheFirstEvent(t *testing.T) {
 	t.Parallel()
-	logs := &logBuffer{}
-	d := newDispatcher(t, dispatch.Config{Log: logs.logger()})
+	d := newDispatcher(t, dispatch.Config{})
 	subscribe(t, d, "a", succeed)
 	d.Dispatch(t.Context(), 0, newEvent())
 
 	if err := d.Subscribe(eventType, "b", dispatch.HandlerFunc(succeed)); err == nil {
 		t.Error("a late Subscribe was accepted")
 	}
-	d.Use(func(dispatch.Handler) dispatch.Handler { return dispatch.HandlerFunc(failWith(errBoom)) })
-	if n := len(logs.lines(t, "middleware_ignored_after_first_event")); n != 1 {
-		t.Errorf("a late Use was logged %d times", n)
+	if d.Use(func(dispatch.Handler) dispatch.Handler { return dispatch.HandlerFunc(failWith(errBoom)) }) {
+		t.Error("a late Use was accepted")
 	}
 	if out := d.Dispatch(t.Context(), 0, newEvent()); out.Kind != dispatch.Delivered {
 		t.Errorf("a late Use took effect: %+v", out)
