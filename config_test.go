@@ -201,6 +201,10 @@ func TestDurationsWithoutUnit(t *testing.T) {
 		}
 	}
 
+	if _, err := NewWorker(Config{DatabaseURL: "postgres://h/d", HandlerTimeout: 30}); err == nil || !strings.Contains(err.Error(), "its unit") {
+		t.Errorf("HandlerTimeout 30: %v", err)
+	}
+
 	var log strings.Builder
 	_, err := NewWorker(Config{DatabaseURL: "postgres://h/d", ShutdownGrace: 30, Log: zerolog.New(&log)})
 	if err != nil || !strings.Contains(log.String(), "ShutdownGrace is 30, which means 30ns") {

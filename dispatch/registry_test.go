@@ -45,6 +45,7 @@ func TestSubscribeRefuses(t *testing.T) {
 		{name: "a name of 201 bytes", eventType: "T", sub: strings.Repeat("x", 201), handler: ok, wantInError: []string{"201 bytes"}},
 		{name: "a name that is not UTF-8", eventType: "T", sub: "a\xff", handler: ok, wantInError: []string{"UTF-8"}},
 		{name: "a name with NUL", eventType: "T", sub: "a\x00", handler: ok, wantInError: []string{"NUL"}},
+		{name: "a timeout without a unit", eventType: "T", sub: "a", handler: ok, opts: []dispatch.SubscribeOption{dispatch.WithTimeout(30)}, wantInError: []string{"30ns"}},
 		{name: "a timeout of zero", eventType: "T", sub: "a", handler: ok, opts: []dispatch.SubscribeOption{dispatch.WithTimeout(0)}, wantInError: []string{"timeout"}},
 		{name: "everything at once", wantInError: []string{"event type", "subscriber", "handler"}},
 	} {
