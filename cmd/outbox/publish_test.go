@@ -54,7 +54,7 @@ func TestPublishOne(t *testing.T) {
 		"empty data":           {[]string{"--type", "E", "--data", ""}, "--data is not JSON"},
 		"NUL":                  {[]string{"--type", "E", "--data", `"\u0000"`}, "--data string at byte 0 contains NUL"},
 		"data in Latin-1":      {[]string{"--type", "E", "--data", "\"M\xfcller\""}, "not valid UTF-8"},
-		"a key in Latin-1":     {[]string{"--type", "E", "--data", "1", "--aggregate-id", "M\xfcller"}, "its key is not valid UTF-8"},
+		"an id in Latin-1":     {[]string{"--type", "E", "--data", "1", "--correlation-id", "M\xfcller"}, "--correlation-id is not valid UTF-8"},
 		"empty type":           {[]string{"--type", "", "--data", "1"}, "--type is missing"},
 		"two at once":          {[]string{"--type", "", "--data", "x"}, "; --data is not JSON"},
 		"a bare attribute":     {[]string{"--type", "E", "--data", "1", "--attribute", "acme"}, "is not NAME=VALUE"},
