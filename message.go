@@ -35,9 +35,9 @@ type Message struct {
 	// json.RawMessage. nil becomes JSON null. A []byte is rejected, because it could be either JSON
 	// or binary data. Put binary data into a []byte field of a struct, which is stored as base64.
 	//
-	// Text that is not valid UTF-8 is rejected, because encoding/json would replace bytes by U+FFFD.
-	// A real U+FFFD is stored. Outbox cannot tell the two apart if a MarshalJSON method or a [Codec]
-	// computes the text, or reads it from a struct that has a lock.
+	// Text that is not valid UTF-8 is rejected, because encoding/json would replace bytes by
+	// U+FFFD. A real U+FFFD is stored. Outbox cannot tell the two apart if a MarshalJSON method or
+	// a [Codec] computes the text, or reads it from a struct that has a lock.
 	//
 	// Publishing rejects data whose type has a part that encoding/json would not store: a struct
 	// with only unexported fields, an unexported field with a json tag, a field beside an embedded

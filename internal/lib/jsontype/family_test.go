@@ -65,8 +65,8 @@ func counter() *atomic.Int64 {
 	return &n
 }
 
-// taggedPrivate returns a struct with the tag on its private field cents. It is built by reflection,
-// because go vet rejects its declaration.
+// taggedPrivate returns a struct with the tag on its private field cents. It is built by
+// reflection, because go vet rejects its declaration.
 func taggedPrivate(tag reflect.StructTag) sample {
 	value := reflect.ValueOf(struct {
 		Note  string

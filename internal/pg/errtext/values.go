@@ -17,8 +17,8 @@ var quotedBytes = regexp.MustCompile(`( 0x[0-9a-f]{2})+`)
 // its text. errors.As still finds the driver's error.
 //
 // A data exception (class 22) quotes the value, for example if an index or a constraint casts a
-// member of the payload. Other errors have the row only in their detail, which drivers do not print.
-// The message of a RAISE is its author's, and stays.
+// member of the payload. Other errors have the row only in their detail, which drivers do not
+// print. The message of a RAISE is its author's, and stays.
 func WithoutValues(err error) error {
 	state := SQLState(err)
 	if !strings.HasPrefix(state, "22") || routine(err) == "exec_stmt_raise" {
