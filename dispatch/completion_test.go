@@ -105,3 +105,30 @@ func TestCompletionOf(t *testing.T) {
 		wantEqual(t, "completion of "+name, got, tc.want)
 	}
 }
+
+// The settler would otherwise wait in vain for the receipt of an event that a middleware has dropped.
+func TestOnlyMiddlewareOverrulesATransactionalHandler(t *testing.T) {
+	t.Parallel()
+	ignoreError := func(next dispatch.Handler) dispatch.Handler {
+		return dispatch.HandlerFunc(func(ctx context.Context, e *event.Event) error {
+			_ = next.Handle(ctx, e)
+			return nil
+		})
+	}
+	skip := func(dispatch.Handler) dispatch.Handler { return dispatch.HandlerFunc(succeed) }
+	for name, tc := range map[string]struct {
+		middleware dispatch.Middleware
+		err        error
+		overruled  bool
+	}{
+		"a success is passed on": {ignoreError, nil, false},
+		"an error is dropped":    {ignoreError, errBoom, true},
+		"the handler is skipped": {skip, nil, true},
+	} {
+		d := newDispatcher(t, dispatch.Config{})
+		d.Use(tc.middleware)
+		subscribe(t, d, "ledger", recordDelivery(0, tc.err), dispatch.Transactional())
+		out := d.Dispatch(t.Context(), 0, newEvent())
+		wantEqual(t, name, out, dispatch.Outcome{Kind: dispatch.Delivered, Receipt: true, Overruled: tc.overruled})
+	}
+}
