@@ -387,8 +387,7 @@ func TestBatchIsOneSpanWithLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plain := func(next dispatch.Handler) dispatch.Handler { return dispatch.HandlerFunc(next.Handle) }
-	d.Use(plain, tracing.Middleware(tracing.WithTracerProvider(provider)), plain)
+	d.Use(tracing.Middleware(tracing.WithTracerProvider(provider)))
 	var broker renderer
 	if err := errors.Join(d.Subscribe("Placed", "broker", &broker), d.Subscribe("Paid", "broker", &broker)); err != nil {
 		t.Fatal(err)
