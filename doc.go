@@ -147,11 +147,10 @@
 // idempotent: deduplicate by the event's PublicID. A handler that writes only to the outbox's own
 // database takes effect exactly once with [Definition.SubscribeTx] or [TypedTx].
 //
-// Each subscriber handles the events of an aggregate one at a time, in the order of their ids.
-// Different aggregates are handled concurrently, in no particular order. If two transactions can
-// publish for the same aggregate at once, set [Message.LockAggregate] or lock the aggregate's row
-// before publishing, so that id order is commit order. A dead letter does not block the later
-// events of its aggregate, so it arrives out of order if you retry it.
+// Each subscriber handles the events of an aggregate one at a time, in the order in which their
+// transactions committed. Different aggregates are handled concurrently, in no particular order. A
+// dead letter does not block the later events of its aggregate, so it arrives out of order if you
+// retry it.
 //
 // Subscribers are independent: a slow or failing subscriber delays no other.
 //

@@ -70,20 +70,19 @@ type Message struct {
 	// [Message.WithAttribute], which describes their limits. The event also gets the attributes of
 	// the context: see [WithAttribute].
 	Attributes Attributes `json:",omitempty"`
-	// LockAggregate makes transactions that publish for the same aggregate take turns, so that its
-	// events are delivered in commit order. It works only among publishers that set it. It takes an
-	// advisory lock until the transaction ends, and needs no round trip of its own. [Schedule]
-	// takes no lock. Defaults to false.
+	// LockAggregate makes transactions that publish for the same aggregate take turns from the
+	// publish on, so that each event keeps the id that [Publish] returned. The order of events does
+	// not need it. It works only if all publishers of the aggregate set it, or pass
+	// lock_aggregate => true in SQL. [Schedule] takes no lock. Defaults to false.
 	//
-	// Transactions that lock in different orders can deadlock. Separate calls lock in the order in
-	// which you make them, whereas [PublishBatch] uses a fixed order. The manual covers deadlocks,
-	// bulk imports that fill PostgreSQL's lock table, and how to limit the wait for the lock:
-	// https://github.com/outbox/outbox/blob/main/docs/publishing.md#letting-the-publish-take-the-lock
+	// It takes an advisory lock until the transaction ends. Transactions that take these locks and
+	// their row locks in different orders can deadlock. Separate calls lock in the order in which
+	// you make them, whereas [PublishBatch] uses a fixed order. Each aggregate takes a slot of
+	// PostgreSQL's lock table, which has about 6,400 by default, so leave it off in a bulk import.
 	//
-	// The wait for the lock counts towards an event's latency. In pg_locks, these locks have the
-	// classid 1634166642, which no worker uses. Their second key is
+	// In pg_locks, these locks have the classid 1634166642. Their second key is
 	// hashtext(aggregate_type || '/' || aggregate_id), with the aggregate's UUID. That hash has 32
-	// bits, so in rare cases two aggregates share a lock.
+	// bits, so in rare cases two aggregates share a lock. lock_timeout limits the wait.
 	LockAggregate bool `json:",omitempty"`
 
 	// These fields are set by [Definition.Message].

@@ -50,9 +50,14 @@ type SQLTx interface {
 // Publish writes an event in the transaction tx and returns its id. The event is delivered once you
 // commit tx, and never if you roll it back.
 //
-// The events of one aggregate are delivered in the order of the Publish calls. If two transactions
-// can write one aggregate at the same time, set [Message.LockAggregate], or lock the aggregate's
-// row (SELECT … FOR UPDATE) before you publish.
+// The events of one aggregate are delivered in the order in which their transactions committed, and
+// within a transaction in the order of the calls.
+//
+// For that, an event takes a new id at the commit if another transaction has meanwhile committed a
+// later event of its aggregate. The returned id then belongs to no event. If tx has used that id,
+// in [LookupPublicID] or a foreign key, the commit fails instead, with SQLSTATE 40001, and you can
+// retry the transaction. The id never changes if all publishers of the aggregate lock its row
+// before they publish, or set [Message.LockAggregate]. Do one of these if you keep the id.
 //
 // An invalid message returns an [InvalidMessageError] before anything is sent. Any other error may
 // have aborted the transaction: roll it back.
@@ -120,9 +125,8 @@ func PublishSQLWithoutTransaction(ctx context.Context, db SQLQuerier, m Message)
 // such as pgx.ErrNoRows, does not roll back an implicit transaction either. If the event depends on
 // a statement's result, send the batch in a transaction, and check the result before you commit.
 //
-// The events of one aggregate are delivered in the order of the Queue calls. If two transactions
-// can write one aggregate at the same time, queue the statement that locks its row first, or set
-// [Message.LockAggregate]. Those locks are taken in the order of the Queue calls.
+// A transaction's events of one aggregate are delivered in the order of the Queue calls. The locks
+// of [Message.LockAggregate] are taken in that order too.
 //
 // An invalid message returns an [InvalidMessageError] and leaves the batch unchanged.
 //
@@ -156,8 +160,8 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 }
 
 // LookupPublicID returns the public id of an event: the id that its receivers see. It also works in
-// the transaction that published the event. For an unknown id, errors.Is(err, pgx.ErrNoRows) is
-// true.
+// the transaction that published the event, which then fails rather than change the id: see
+// [Publish]. For an unknown id, errors.Is(err, pgx.ErrNoRows) is true.
 //
 // The database role needs SELECT on events.outbox_meta, which [Publish] does not require.
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {

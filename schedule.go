@@ -16,8 +16,9 @@ import (
 //	err := outbox.Schedule(ctx, tx, "remind/17", due, PaymentOverdue.Message(17, invoice))
 //
 // key identifies the event for [Cancel], and has at most 2,048 bytes. Scheduling the same key again
-// replaces the waiting event. All services of an outbox share one key space. If key is empty, a
-// random key is generated.
+// replaces the waiting event, and fails with SQLSTATE 23505 if both its type and its aggregate
+// differ. All services of an outbox share one key space. If key is empty, a random key is
+// generated.
 //
 // Schedule returns the same errors as Publish. The database role needs SELECT (key), INSERT, UPDATE
 // and DELETE on events.outbox_scheduled.

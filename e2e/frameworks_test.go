@@ -38,29 +38,20 @@ const (
 	oneOrder      = "CREATE TABLE orders (id INTEGER PRIMARY KEY, state TEXT); INSERT INTO orders VALUES (1, 'new')"
 )
 
-// requireFlush refuses an event unless its transaction has already updated the order.
-const requireFlush = `
-CREATE FUNCTION require_flush() RETURNS TRIGGER LANGUAGE plpgsql AS $$ BEGIN
-	ASSERT (SELECT xmin = pg_current_xact_id()::xid FROM public.orders), 'the order is not locked';
-	RETURN NEW;
-END $$;
-CREATE TRIGGER require_flush BEFORE INSERT ON events.outbox FOR EACH ROW EXECUTE FUNCTION require_flush()`
-
-// frameworkCalls is a row of the table "Frameworks". The calls replace FLUSH and PUBLISH in a
-// program.
-type frameworkCalls struct{ flush, publish string }
+// frameworkCall is a call of the table "Frameworks". It replaces PUBLISH in a program.
+type frameworkCall string
 
 // documentedFrameworks returns the table's rows by name.
-func documentedFrameworks(t *testing.T) map[string]frameworkCalls {
+func documentedFrameworks(t *testing.T) map[string]frameworkCall {
 	t.Helper()
 	page, err := os.ReadFile("../docs/languages.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := map[string]frameworkCalls{}
-	row := regexp.MustCompile("(?m)^\\| (.+) \\| (?:–|`(.+)`.*) \\| `(.*events\\.publish.*)` \\|$")
+	rows := map[string]frameworkCall{}
+	row := regexp.MustCompile("(?m)^\\| (.+) \\| `(.*events\\.publish.*)` \\|$")
 	for _, cells := range row.FindAllStringSubmatch(string(page), -1) {
-		rows[cells[1]] = frameworkCalls{flush: cells[2], publish: cells[3]}
+		rows[cells[1]] = frameworkCall(cells[2])
 	}
 	if len(rows) != len(frameworkPrograms) {
 		t.Fatalf("the page has %d frameworks, and the test %d", len(rows), len(frameworkPrograms))
@@ -68,23 +59,23 @@ func documentedFrameworks(t *testing.T) map[string]frameworkCalls {
 	return rows
 }
 
-// publishWith returns the publishing call with more arguments. Each ? in them is bound to the id.
-func (c frameworkCalls) publishWith(arguments string) string {
-	placeholder := regexp.MustCompile(`'order', (\S+),`).FindStringSubmatch(c.publish)[1]
-	return strings.NewReplacer(
+// with returns the call with more arguments. Each ? in them is bound to the id.
+func (c frameworkCall) with(arguments string) frameworkCall {
+	placeholder := regexp.MustCompile(`'order', (\S+),`).FindStringSubmatch(string(c))[1]
+	return frameworkCall(strings.NewReplacer(
 		`)"`, ", "+strings.ReplaceAll(arguments, "?", placeholder)+`)"`,
 		"id, data", "id, data"+strings.Repeat(", id", strings.Count(arguments, "?")), // if positional
-	).Replace(c.publish)
+	).Replace(string(c)))
 }
 
-// run runs a program of testdata/frameworks with these calls.
-func (c frameworkCalls) run(t *testing.T, db *pgtest.DB, file string, args ...string) {
+// run runs a program of testdata/frameworks with this call.
+func (c frameworkCall) run(t *testing.T, db *pgtest.DB, file string, args ...string) {
 	t.Helper()
 	source, err := os.ReadFile(filepath.Join("testdata", "frameworks", file))
 	if err != nil {
 		t.Fatal(err)
 	}
-	program := strings.NewReplacer("FLUSH", c.flush, "PUBLISH", c.publish).Replace(string(source))
+	program := strings.ReplaceAll(string(source), "PUBLISH", string(c))
 	var cmd *exec.Cmd
 	switch filepath.Ext(file) {
 	case ".java":
@@ -119,9 +110,8 @@ func TestFrameworks(t *testing.T) {
 			t.Run(name+" with "+driver, func(t *testing.T) {
 				t.Parallel()
 				db := pgtest.Database(t)
-				db.Exec(t, oneOrder+";"+requireFlush)
-				calls := rows[name]
-				calls.publish += "; " + calls.publishWith(optional)
+				db.Exec(t, oneOrder)
+				calls := rows[name] + "; " + rows[name].with(optional)
 				calls.run(t, db, program.file, driver)
 				var got []string
 				err := db.Pool.QueryRow(t.Context(), `SELECT ARRAY(
@@ -136,29 +126,28 @@ func TestFrameworks(t *testing.T) {
 	}
 }
 
-// With the page's advice, an order's last event agrees with its row. Without it, the two differ.
+// An order's last event agrees with its row, although the ORM sends the UPDATE only at the commit.
 func TestFrameworksKeepOrder(t *testing.T) {
 	tier.In(t, tier.Frameworks)
 	t.Parallel()
-	row := documentedFrameworks(t)["SQLAlchemy"]
+	call := documentedFrameworks(t)["SQLAlchemy"]
 	for name, tt := range map[string]struct {
-		calls frameworkCalls
-		state string
+		call          frameworkCall
+		events, state string
 	}{
-		"without the advice": {frameworkCalls{publish: row.publish}, "paid"},
-		"with a flush":       {row, "cancelled"},
-		"with the lock":      {frameworkCalls{publish: row.publishWith("lock_aggregate => true")}, "cancelled"},
+		"as printed":    {call, "cancelled paid", "paid"},
+		"with the lock": {call.with("lock_aggregate => true"), "paid cancelled", "cancelled"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			db.Exec(t, oneOrder)
-			tt.calls.run(t, db, "two_writers.py")
+			tt.call.run(t, db, "two_writers.py")
 			var events, state string
 			err := db.Pool.QueryRow(t.Context(),
 				"SELECT string_agg(payload ->> 'data', ' ' ORDER BY id), (SELECT state FROM orders) FROM events.outbox").Scan(&events, &state)
-			if err != nil || events != "paid cancelled" || state != tt.state {
-				t.Errorf("after the events %q the order is %s, want %s: %v", events, state, tt.state, err)
+			if err != nil || events != tt.events || state != tt.state {
+				t.Errorf("after the events %q the order is %s, want %q and %s: %v", events, state, tt.events, tt.state, err)
 			}
 		})
 	}

@@ -1,5 +1,6 @@
 -- Converts three kinds of state that only workers of schema 26 and earlier wrote. Those workers
--- must have stopped. Each conversion reads events only if it has work, and can be repeated.
+-- must have stopped. Each conversion reads events only if it has work, and can be repeated. The
+-- last part adds triggers, and makes publishers wait for a moment.
 --
 -- Workers of schema 28 can keep running. They still use outbox_delivery, outbox_advance,
 -- moved_types and moved_except, so those stay.
@@ -172,12 +173,390 @@ SET links = s.links || COALESCE((
     moved_except = '{}'
 WHERE s.moved_types <> '{}' OR s.moved_except <> '{}';
 
+-- 4. The order of commits, and the keys of scheduled events. db/schema explains these objects.
+--
+-- Publishers lock the two tables in any order. So each try gets both locks or releases them within
+-- a second, before PostgreSQL would end a publisher for a deadlock.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    last_try BOOLEAN;
+BEGIN
+    -- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
+    SET LOCAL lock_timeout = '2s';
+    LOCK TABLE events.outbox, events.outbox_scheduled IN SHARE UPDATE EXCLUSIVE MODE;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            last_try := true; -- a long transaction must not make publishers wait ten times
+            SET LOCAL lock_timeout = '800ms';
+            LOCK TABLE events.outbox IN SHARE ROW EXCLUSIVE MODE;
+            last_try := try = 10;
+            SET LOCAL lock_timeout = '40ms';
+            LOCK TABLE events.outbox_scheduled IN SHARE ROW EXCLUSIVE MODE;
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            IF last_try THEN
+                RAISE;
+            END IF;
+            PERFORM pg_sleep(0.1);
+        END;
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+SET LOCAL lock_timeout = '1s';
+
+-- pg_restore --clean with an older backup leaves these tables, and the functions below.
+DROP TABLE IF EXISTS events.outbox_committing, events.outbox_moved;
+
+CREATE UNLOGGED TABLE events.outbox_committing (
+    first_id   BIGINT,  -- the transaction's first event
+    aggregate  INTEGER  -- the hash of that event's aggregate
+) WITH (vacuum_truncate = false);
+
+CREATE UNLOGGED TABLE events.outbox_moved (
+    moved_at  TIMESTAMPTZ PRIMARY KEY
+);
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_sequence(outbox REGCLASS) RETURNS REGCLASS
+LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RETURN pg_get_serial_sequence(outbox::text, 'id');
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_own(writer XID) RETURNS BOOLEAN
+LANGUAGE plpgsql AS $$
+DECLARE
+    own CONSTANT BIGINT := pg_current_xact_id()::text;
+    ahead CONSTANT INTEGER := (writer::text::bigint - own)::bit(32)::integer;
+BEGIN
+    RETURN ahead >= 0 AND pg_xact_status((own + ahead)::text::xid8) = 'in progress';
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_take_turn() RETURNS VOID
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '500ms' AS $$
+DECLARE
+    noted CONSTANT TEXT := current_setting('outbox.aggregates');
+BEGIN
+    IF noted LIKE '{%' THEN
+        PERFORM pg_advisory_xact_lock_shared(x'636d7473'::int, 0); -- "cmts"
+        PERFORM pg_advisory_xact_lock(x'7475726e'::int, hash) -- "turn"
+        FROM unnest(noted::integer[]) hash ORDER BY hash;
+    ELSE
+        PERFORM pg_advisory_xact_lock(x'636d7473'::int, 0);
+    END IF;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    RETURN;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_renumber(first_id BIGINT) RETURNS VOID
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    noted CONSTANT TEXT := current_setting('outbox.aggregates');
+    hashes CONSTANT INTEGER[] := CASE WHEN noted LIKE '{%' THEN noted END;
+    last_id CONSTANT BIGINT := pg_sequence_last_value(events.outbox_sequence('events.outbox'));
+    top CONSTANT XID := pg_current_xact_id()::xid;
+    overtaken BIGINT[];
+    old_id BIGINT;
+    used BOOLEAN;
+BEGIN
+    -- A higher level cannot see the other events, and a read could make the transaction fail.
+    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RETURN;
+    END IF;
+    -- Most transactions end here, at a third of the cost of the next query.
+    PERFORM FROM events.outbox o
+    WHERE o.id BETWEEN first_id AND last_id AND o.xmin <> top
+      AND (uuid_hash(o.aggregate_id) = ANY (hashes)) IS NOT FALSE
+    ORDER BY o.id LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    FOR overtaken IN
+        SELECT array_agg(e.id) FILTER (WHERE e.own)
+        FROM (
+            SELECT o.id, o.aggregate_type, o.aggregate_id, o.occurred_at,
+                   o.xmin = top OR events.outbox_own(o.xmin) AS own
+            FROM events.outbox o
+            WHERE o.id BETWEEN first_id AND last_id
+              AND (uuid_hash(o.aggregate_id) = ANY (hashes)) IS NOT FALSE
+            ORDER BY o.id OFFSET 0) e
+        WHERE e.own OR NOT EXISTS (
+            SELECT FROM events.outbox_moved m WHERE m.moved_at = e.occurred_at OFFSET 0)
+        GROUP BY e.aggregate_id, e.aggregate_type
+        HAVING min(e.id) FILTER (WHERE e.own) < max(e.id) FILTER (WHERE NOT e.own)
+    LOOP
+        FOR old_id, used IN
+            SELECT o.id, o.xmax <> '0' -- a foreign key locks the row that it refers to
+                OR strpos(current_setting('outbox.used_ids', true) || ',', ',' || o.id || ',') > 0
+            FROM events.outbox o WHERE o.id = ANY (overtaken) ORDER BY o.id
+        LOOP
+            IF used THEN
+                RAISE serialization_failure USING MESSAGE = format(
+                    'event %s needs a new id, because a later event of its aggregate has committed '
+                        || 'first, but the transaction has used its id: retry the transaction, '
+                        || 'or lock the aggregate before you publish', old_id);
+            END IF;
+            UPDATE events.outbox o SET id = DEFAULT WHERE o.id = old_id;
+        END LOOP;
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_note_publish() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    noted pg_catalog.text := pg_catalog.current_setting('outbox.aggregates', true);
+    hashes INTEGER[];
+BEGIN
+    IF noted OPERATOR(pg_catalog.=) 'many'
+       OR TG_RELID OPERATOR(pg_catalog.<>) 'events.outbox'::pg_catalog.regclass
+    THEN
+        RETURN NEW;
+    END IF;
+    IF noted OPERATOR(pg_catalog.<>) '' THEN
+        hashes := pg_catalog.array_remove(noted::integer[], pg_catalog.uuid_hash(NEW.aggregate_id));
+        noted := pg_catalog.set_config('outbox.aggregates', CASE
+            WHEN pg_catalog.cardinality(hashes) OPERATOR(pg_catalog.=) 32 THEN 'many'
+            ELSE pg_catalog.array_append(hashes, pg_catalog.uuid_hash(NEW.aggregate_id))
+                ::pg_catalog.text END, true);
+        RETURN NEW;
+    END IF;
+    BEGIN
+        IF (NEW.published_at IS NULL AND NEW.next_retry_at IS NULL AND NEW.id OPERATOR(pg_catalog.=)
+            pg_catalog.currval(events.outbox_sequence('events.outbox'))) IS NOT TRUE
+        THEN
+            RETURN NEW;
+        END IF;
+    EXCEPTION WHEN object_not_in_prerequisite_state THEN -- this session has drawn no id
+        RETURN NEW;
+    END;
+    noted := pg_catalog.set_config('outbox.aggregates',
+        ARRAY[pg_catalog.uuid_hash(NEW.aggregate_id)]::pg_catalog.text, true);
+    INSERT INTO events.outbox_committing VALUES (NEW.id, pg_catalog.uuid_hash(NEW.aggregate_id));
+    RETURN NEW;
+END
+$$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION events.outbox_note_publish() FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_queue_last() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off AS $$
+BEGIN
+    IF TG_RELID OPERATOR(pg_catalog.=) 'events.outbox_committing'::pg_catalog.regclass
+       AND NOT pg_catalog.current_setting('transaction_read_only')::boolean -- after a late SET
+    THEN
+        DELETE FROM events.outbox_committing c WHERE c.ctid OPERATOR(pg_catalog.=) NEW.ctid;
+    END IF;
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION events.outbox_queue_last() FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_order() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    ignored pg_catalog.text; -- an assignment costs a fraction of a PERFORM
+BEGIN
+    IF TG_RELID OPERATOR(pg_catalog.<>) 'events.outbox_committing'::pg_catalog.regclass THEN
+        RETURN NULL;
+    END IF;
+    -- After SET CONSTRAINTS ALL IMMEDIATE, the call comes at once, from within outbox_queue_last.
+    IF pg_catalog.pg_trigger_depth() OPERATOR(pg_catalog.>) 1 THEN
+        SET CONSTRAINTS events.outbox_queue_last, events.outbox_keep_order DEFERRED;
+        INSERT INTO events.outbox_committing VALUES (OLD.*);
+        RETURN NULL;
+    END IF;
+    -- Usually the transaction has one aggregate, its turn is free, and nobody has drawn a later id.
+    IF NOT (pg_catalog.current_setting('outbox.aggregates')
+                OPERATOR(pg_catalog.=) ARRAY[OLD.aggregate]::pg_catalog.text
+            AND pg_catalog.pg_try_advisory_xact_lock_shared(x'636d7473'::int, 0)
+            AND pg_catalog.pg_try_advisory_xact_lock(x'7475726e'::int, OLD.aggregate))
+    THEN
+        ignored := events.outbox_take_turn();
+    END IF;
+    IF OLD.first_id OPERATOR(pg_catalog.<)
+        pg_catalog.pg_sequence_last_value(events.outbox_sequence('events.outbox'))
+    THEN
+        ignored := events.outbox_renumber(OLD.first_id);
+    END IF;
+    ignored := pg_catalog.set_config('outbox.aggregates', '', true); -- a trigger may publish again
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION events.outbox_keep_order() FROM PUBLIC;
+
+-- +goose StatementBegin
+DO $$
+BEGIN
+    PERFORM pg_catalog.pg_advisory_xact_lock_shared(x'636d7473'::int, 1),
+        pg_catalog.pg_try_advisory_xact_lock_shared(x'636d7473'::int, 1),
+        pg_catalog.pg_try_advisory_xact_lock(x'636d7473'::int, 1),
+        pg_catalog.pg_advisory_xact_lock(x'636d7473'::int, 1);
+END
+$$;
+-- +goose StatementEnd
+
+CREATE CONSTRAINT TRIGGER outbox_queue_last
+AFTER INSERT ON events.outbox_committing
+DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_queue_last();
+
+CREATE CONSTRAINT TRIGGER outbox_keep_order
+AFTER DELETE ON events.outbox_committing
+DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_keep_order();
+
+CREATE TRIGGER outbox_note_publish
+BEFORE INSERT ON events.outbox
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_note_publish();
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_refuse_key() RETURNS TRIGGER
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RAISE unique_violation USING MESSAGE = format(
+        'the key belongs to a waiting %s of another aggregate, which %s would replace: '
+            || 'give each feature''s keys their own prefix, or cancel that event first',
+        OLD.event_type, NEW.event_type);
+END
+$$;
+-- +goose StatementEnd
+
+CREATE TRIGGER outbox_refuse_key
+AFTER UPDATE OF event_type ON events.outbox_scheduled
+FOR EACH ROW
+WHEN (NEW.event_type <> OLD.event_type
+      AND (NEW.aggregate_type <> OLD.aggregate_type OR NEW.aggregate_id <> OLD.aggregate_id))
+EXECUTE FUNCTION events.outbox_refuse_key();
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_move_due(
+    OUT moved INTEGER, OUT refused INTEGER, OUT more BOOLEAN, OUT next_at TIMESTAMPTZ)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET lock_timeout = '10s'
+AS $$
+DECLARE
+    keys TEXT[];
+    size INTEGER;
+    inserted INTEGER;
+BEGIN
+    moved := 0;
+    refused := 0;
+    SELECT min(COALESCE(s.retry_at, s.due_at)) INTO next_at FROM events.outbox_scheduled s;
+    more := COALESCE(next_at <= now(), false);
+    IF NOT more THEN
+        RETURN;
+    END IF;
+
+    PERFORM pg_advisory_xact_lock(x'6c617465'::int, 0); -- "late": two movers would mix up the order
+    LOCK TABLE events.outbox IN ROW EXCLUSIVE MODE; -- first, so that no cancel waits for that table
+    IF pg_current_xact_id_if_assigned() IS NULL THEN -- the caller has no deferred trigger pending
+        SET CONSTRAINTS ALL IMMEDIATE; -- a refusal at COMMIT would not say which event it means
+    END IF;
+    keys := ARRAY(
+        SELECT b.key FROM (
+            SELECT d.key, sum(d.bytes) OVER (ROWS UNBOUNDED PRECEDING) - d.bytes AS bytes_before
+            FROM (
+                SELECT s.key, pg_column_size(s.payload) AS bytes FROM events.outbox_scheduled s
+                WHERE COALESCE(s.retry_at, s.due_at) <= now()
+                ORDER BY COALESCE(s.retry_at, s.due_at), s.due_at, s.scheduled_at
+                LIMIT LEAST(NULLIF(current_setting('outbox.move_at_most', true), '')::int, 1000)
+                FOR UPDATE SKIP LOCKED) d) b
+        WHERE b.bytes_before < 16 << 20);
+    size := cardinality(keys);
+    WHILE keys <> '{}' LOOP
+        BEGIN
+            WITH due AS (DELETE FROM events.outbox_scheduled s
+                         WHERE s.key = ANY (keys[: size]) RETURNING s.*)
+            INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+            SELECT d.aggregate_type, d.aggregate_id, d.event_type, d.payload FROM due d
+            ORDER BY d.due_at, d.scheduled_at;
+            GET DIAGNOSTICS inserted = ROW_COUNT;
+            IF inserted < size THEN
+                RAISE EXCEPTION 'a trigger on events.outbox skipped the event';
+            END IF;
+            moved := moved + size;
+        EXCEPTION
+            WHEN lock_not_available OR transaction_rollback OR insufficient_resources THEN
+                RAISE; -- not the fault of an event
+            WHEN OTHERS OR assert_failure THEN
+                IF size > 1 THEN
+                  -- Go on one by one. More than 64 subtransactions would slow down other sessions.
+                    size := 1;
+                    keys := keys[: 50];
+                    CONTINUE;
+                END IF;
+                UPDATE events.outbox_scheduled s
+                SET last_error = CASE WHEN SQLSTATE NOT LIKE '22%' THEN left(SQLERRM, 1000)
+                        -- The message of a data exception quotes the value.
+                        ELSE 'the database rejected a value (SQLSTATE ' || SQLSTATE || ')' END,
+                    retry_at = clock_timestamp() + LEAST(GREATEST(now() - s.due_at, '5 s'), '5 min')
+                WHERE s.key = keys[1];
+                refused := refused + 1;
+        END;
+        keys := keys[size + 1:];
+    END LOOP;
+    IF moved > 0 THEN
+        DELETE FROM events.outbox_moved m WHERE m.moved_at < now() - interval '1 day';
+        INSERT INTO events.outbox_moved VALUES (now()) ON CONFLICT DO NOTHING;
+    END IF;
+
+    SELECT COALESCE(min(COALESCE(s.retry_at, s.due_at)) <= now(), false) INTO more
+    FROM events.outbox_scheduled s;
+    SELECT min(COALESCE(s.retry_at, s.due_at)) INTO next_at FROM events.outbox_scheduled s
+    WHERE COALESCE(s.retry_at, s.due_at) > now();
+END
+$$;
+-- +goose StatementEnd
+
 CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
 LANGUAGE sql STABLE PARALLEL SAFE
 AS 'SELECT 29';
 
 -- +goose Down
 -- Schema 28 can read all converted state.
+SET LOCAL lock_timeout = '300ms';
+-- +goose StatementBegin
+DO $$
+DECLARE
+    mover TEXT := pg_get_functiondef('events.outbox_move_due'::regproc);
+BEGIN
+    LOCK TABLE events.outbox, events.outbox_scheduled IN ACCESS EXCLUSIVE MODE;
+    mover := regexp_replace(mover, 'IF moved > 0 THEN[^;]*;[^;]*;[^;]*;', '');
+    EXECUTE regexp_replace(mover, 'CASE WHEN SQLSTATE[^;]*END,', 'left(SQLERRM, 1000),');
+END
+$$;
+-- +goose StatementEnd
+
+DROP TABLE events.outbox_committing, events.outbox_moved;
+-- CASCADE drops the triggers, also those of a former table.
+DROP FUNCTION events.outbox_note_publish, events.outbox_refuse_key CASCADE;
+DROP FUNCTION events.outbox_queue_last, events.outbox_keep_order, events.outbox_renumber,
+    events.outbox_take_turn, events.outbox_own, events.outbox_sequence;
+
 CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
 LANGUAGE sql STABLE PARALLEL SAFE
 AS 'SELECT 28';

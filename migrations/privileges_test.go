@@ -167,11 +167,15 @@ func TestSecurityDefinerRules(t *testing.T) {
 	})
 }
 
-// needsNoSearchPath reports whether a body has only keywords, literals, and calls of functions that
-// are named with pg_catalog. Such a body has no operator, table or type that a search path finds.
+// needsNoSearchPath reports whether a body has only keywords, literals, variables, columns, and
+// names with a schema. Such a body has no operator, table or type that a search path finds.
 func needsNoSearchPath(body string) bool {
-	harmless := regexp.MustCompile(`pg_catalog\.\w+|'[^']*'|TG_RELID::integer|[\s(),;]|` +
-		`\b(\d+|BEGIN|END|IF|THEN|IS|NOT|NULL|AND|PERFORM|RETURN|false)\b`)
+	harmless := regexp.MustCompile(strings.Join([]string{
+		`--.*|x?'[^']*'|:=|::(integer|int|boolean)\b|(::)?pg_catalog\.\w+|OPERATOR\(pg_catalog\.[=<>]+\)`,
+		`\bevents\.\w+|\b(NEW|OLD|c)\.(\w+|\*)|\b(noted|hashes|ignored|c|NEW|TG_RELID)\b|[\s(),;\[\]]`,
+		`\b(\d+|DECLARE|INTEGER|BEGIN|END|IF|THEN|ELSE|IS|NOT|NULL|AND|OR|PERFORM|RETURN|(?i:true|false)|ARRAY)\b`,
+		`\b(CASE\s+WHEN|EXCEPTION WHEN \w+|INSERT INTO|VALUES|DELETE FROM|WHERE|SET CONSTRAINTS|DEFERRED)\b`,
+	}, "|"))
 	return harmless.ReplaceAllString(body, "") == ""
 }
 

@@ -38,14 +38,14 @@ func predefinedMember(t *testing.T) string {
 func TestGooseScriptHasEachObjectOnce(t *testing.T) {
 	t.Parallel()
 	script := adoptScript(t)
-	if lines := strings.Count(script, "\n"); lines > 3000 {
-		t.Errorf("got %d lines, want at most 3,000", lines)
+	if lines := strings.Count(script, "\n"); lines > 3300 {
+		t.Errorf("got %d lines, want at most 3,300", lines)
 	}
 	expected, err := schema.Expected()
 	expect.NoError(t, err)
 	for _, kind := range []string{schema.KindFunction, schema.KindTable, schema.KindView, schema.KindTrigger, schema.KindIndex} {
 		objects := slices.DeleteFunc(slices.Clone(expected.Objects), func(o schema.Object) bool { return o.Kind != kind })
-		definition := regexp.MustCompile(`(?m)^ *CREATE (OR REPLACE |UNIQUE |CONSTRAINT )?` + strings.ToUpper(kind))
+		definition := regexp.MustCompile(`(?m)^ *CREATE (OR REPLACE |UNIQUE |UNLOGGED |CONSTRAINT )?` + strings.ToUpper(kind))
 		expect.Equal(t, "definitions of kind "+kind, len(definition.FindAllString(script, -1)), len(objects))
 	}
 }

@@ -153,7 +153,7 @@ END
 $$;
 
 -- events.publish with attributes and the aggregate's lock. The lock makes the publishers of one
--- aggregate take turns, so that their ids follow the order of their commits.
+-- aggregate take turns, so that their events keep their ids.
 --
 -- The shorter signatures stay, because users' grants and objects name them. A call that fits both
 -- is not ambiguous, since PostgreSQL prefers their TEXT to the ANYCOMPATIBLE here (manual, "Type

@@ -7,7 +7,7 @@
 --   success  no worker sleeps, and none can fall asleep before this transaction has ended
 --   failure  a worker sleeps, or is about to, so the publisher notifies
 
--- The only trigger on INSERT into events.outbox. A transaction without an id has inserted nothing.
+-- Runs after each INSERT into events.outbox. A transaction without an id has inserted nothing.
 --
 -- The function is SECURITY DEFINER because some databases restrict advisory locks. SET search_path
 -- would cost more than the whole body, so the body qualifies every name and uses no operator.

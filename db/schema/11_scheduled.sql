@@ -23,6 +23,25 @@ CREATE INDEX outbox_scheduled_refused_idx
 ON events.outbox_scheduled (due_at)
 WHERE retry_at IS NOT NULL;
 
+-- A key may replace an event of the same type, or of the same aggregate. Any other event belongs to
+-- another feature, which has chosen the same key.
+CREATE FUNCTION events.outbox_refuse_key() RETURNS TRIGGER
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RAISE unique_violation USING MESSAGE = format(
+        'the key belongs to a waiting %s of another aggregate, which %s would replace: '
+            || 'give each feature''s keys their own prefix, or cancel that event first',
+        OLD.event_type, NEW.event_type);
+END
+$$;
+
+CREATE TRIGGER outbox_refuse_key
+AFTER UPDATE OF event_type ON events.outbox_scheduled
+FOR EACH ROW
+WHEN (NEW.event_type <> OLD.event_type
+      AND (NEW.aggregate_type <> OLD.aggregate_type OR NEW.aggregate_id <> OLD.aggregate_id))
+EXECUTE FUNCTION events.outbox_refuse_key();
+
 -- Schedules an event in the caller's transaction, in place of a waiting one with the same key.
 -- Returns the key, which is random if the caller gave none.
 CREATE FUNCTION events.schedule(
@@ -212,13 +231,19 @@ BEGIN
                     CONTINUE;
                 END IF;
                 UPDATE events.outbox_scheduled s
-                SET last_error = left(SQLERRM, 1000),
+                SET last_error = CASE WHEN SQLSTATE NOT LIKE '22%' THEN left(SQLERRM, 1000)
+                        -- The message of a data exception quotes the value.
+                        ELSE 'the database rejected a value (SQLSTATE ' || SQLSTATE || ')' END,
                     retry_at = clock_timestamp() + LEAST(GREATEST(now() - s.due_at, '5 s'), '5 min')
                 WHERE s.key = keys[1];
                 refused := refused + 1;
         END;
         keys := keys[size + 1:];
     END LOOP;
+    IF moved > 0 THEN
+        DELETE FROM events.outbox_moved m WHERE m.moved_at < now() - interval '1 day';
+        INSERT INTO events.outbox_moved VALUES (now()) ON CONFLICT DO NOTHING;
+    END IF;
 
     SELECT COALESCE(min(COALESCE(s.retry_at, s.due_at)) <= now(), false) INTO more
     FROM events.outbox_scheduled s;

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -74,7 +76,7 @@ func TestScheduleReplacesTimesAndRefusal(t *testing.T) {
 	db := pgtest.Database(t)
 	ctx := t.Context()
 	db.Exec(t, `INSERT INTO events.outbox_scheduled
-		SELECT key, 'epoch', 'epoch', 'old', gen_random_uuid(), 'Old', '{}', 'epoch', 'refused' FROM unnest('{go,sql}'::text[]) key;
+		SELECT key, 'epoch', 'epoch', 'order', events.aggregate_id('order', 7), 'Old', '{}', 'epoch', 'refused' FROM unnest('{go,sql}'::text[]) key;
 		SELECT events.schedule('sql', now(), 'order', 7, 'Due', '{}')`)
 	err := pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error {
 		return outbox.Schedule(ctx, tx, "go", time.Now(), reminder.Message(7, ""))
@@ -179,4 +181,63 @@ func TestScheduleRefuses(t *testing.T) {
 			t.Errorf("%s with attributes: %v, want %v", arguments, longer, err)
 		}
 	}
+}
+
+func TestKeyReplacesOnlyItsOwnFeaturesEvent(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	at := time.Now().Add(time.Hour)
+	ways := map[string]func(tx pgx.Tx, eventType, aggregateType string, key int) error{
+		"Go": func(tx pgx.Tx, eventType, aggregateType string, key int) error {
+			return outbox.Schedule(t.Context(), tx, "remind/17", at, outbox.Define[int](eventType, aggregateType).Message(key, 0))
+		},
+		"SQL": func(tx pgx.Tx, eventType, aggregateType string, key int) error {
+			_, err := tx.Exec(t.Context(), "SELECT events.schedule('remind/17', $1, $2::text, $3::int, $4)", at, aggregateType, key, eventType)
+			return err
+		},
+		"SQL with attributes": func(tx pgx.Tx, eventType, aggregateType string, key int) error {
+			_, err := tx.Exec(t.Context(), "SELECT events.schedule('remind/17', $1, $2::text, $3::int, $4, attributes => '{}')",
+				at, aggregateType, key, eventType)
+			return err
+		},
+	}
+	replacements := []struct {
+		eventType, aggregateType string
+		key                      int
+		refused                  bool
+	}{
+		{"Overdue", "invoice", 17, false},
+		{"Overdue", "invoice", 18, false},
+		{"Dunned", "invoice", 17, false},
+		{"Dunned", "invoice", 18, true},
+		{"TrialEnding", "trial", 17, true},
+	}
+	for way, schedule := range ways {
+		for _, r := range replacements {
+			t.Run(fmt.Sprint(way, r), func(t *testing.T) {
+				tx, err := db.Pool.Begin(t.Context())
+				expect.NoError(t, err)
+				defer func() { _ = tx.Rollback(t.Context()) }()
+				expect.NoError(t, schedule(tx, "Overdue", "invoice", 17))
+				err = schedule(tx, r.eventType, r.aggregateType, r.key)
+				if !r.refused {
+					expect.NoError(t, err)
+					return
+				}
+				wantSQLState(t, err, "23505")
+				expect.Error(t, err, "the key belongs to a waiting Overdue of another aggregate")
+			})
+		}
+	}
+}
+
+func TestRefusalOfADueEventQuotesNoValue(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.Exec(t, `CREATE INDEX ON events.outbox (((payload ->> 'data')::int));
+		SELECT events.schedule('k', now(), 'order', 7, 'Due', '"secret"')`)
+	db.Exec(t, "SELECT events.outbox_move_due()")
+	var refusal string
+	expect.NoError(t, db.Pool.QueryRow(t.Context(), "SELECT last_error FROM events.outbox_scheduled").Scan(&refusal))
+	expect.Equal(t, "the refusal", refusal, "the database rejected a value (SQLSTATE 22P02)")
 }

@@ -36,8 +36,11 @@ WITH inserted AS (
 )
 SELECT COALESCE(json_agg(id), '[]')::text FROM inserted`
 
+	// A transaction that has published notes the id, and then fails rather than change it at the
+	// commit (db/schema/04_publishing_order.sql).
 	publicIDSQL = `
-SELECT meta.namespace::text, outbox.occurred_at
+SELECT meta.namespace::text, outbox.occurred_at, CASE WHEN current_setting('outbox.aggregates', true) <> ''
+    THEN set_config('outbox.used_ids', concat(current_setting('outbox.used_ids', true), ',', outbox.id), true) END IS NULL
 FROM events.outbox AS outbox, events.outbox_meta AS meta
 WHERE outbox.id = $1::bigint`
 )

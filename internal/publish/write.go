@@ -107,7 +107,7 @@ func insertBatch(ctx context.Context, query Query, rows []Row) ([]int64, error) 
 func LookupPublicID(ctx context.Context, query Query, id int64) (uuid.UUID, error) {
 	var namespace uuid.UUID
 	var occurredAt time.Time
-	if err := query(ctx, publicIDSQL, id).Scan(&namespace, &occurredAt); err != nil {
+	if err := query(ctx, publicIDSQL, id).Scan(&namespace, &occurredAt, new(bool)); err != nil {
 		return uuid.Nil, Explain(fmt.Sprintf("look up the public id of event %d", id), lookupPrivileges, err)
 	}
 	return event.PublicID(namespace, id, occurredAt), nil

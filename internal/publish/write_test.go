@@ -194,10 +194,10 @@ var awkwardStored = stored{
 
 func TestPublish(t *testing.T) {
 	t.Parallel()
-	db := pgtest.Database(t)
 	for name, begin := range drivers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			db := pgtest.Database(t) // Another driver's events would overtake these.
 
 			t.Run("stores every field as it was given", func(t *testing.T) {
 				s := begin(t, db.URL)

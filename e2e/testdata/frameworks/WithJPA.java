@@ -38,7 +38,6 @@ class WithJPA {
       for (var commit : List.of(false, true)) {
         transactions.executeWithoutResult(transaction -> {
           entityManager.find(Order.class, 1).state = id.toString();
-          FLUSH;
           PUBLISH;
           if (!commit) {
             transaction.setRollbackOnly();

@@ -18,7 +18,6 @@ def change(session, state):
     id = 1
     data = json.dumps(state)
     session.get(Order, id).state = state
-    FLUSH
     PUBLISH
 
 def cancel():

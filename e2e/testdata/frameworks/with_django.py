@@ -32,6 +32,6 @@ for id in 42, uuid.UUID(os.environ["UUID"]), "ord_9s6XK":
         with transaction.atomic(), connection.cursor() as cursor:
             order = Order.objects.get(id=1)
             order.state = str(id)
-            FLUSH
             PUBLISH
+            order.save()
             transaction.set_rollback(not commit)

@@ -9,8 +9,8 @@ data = ENV.fetch("DATA")
   Order.transaction do
     order = Order.find(1)
     order.state = id.to_s
-    FLUSH
     PUBLISH
+    order.save!
     raise ActiveRecord::Rollback unless commit
   end
 end

@@ -15,7 +15,6 @@ def pay(session):
     for id in 42, uuid.UUID(os.environ["UUID"]), "ord_9s6XK":
         for end in session.rollback, session.commit:
             session.get(Order, 1).state = str(id)
-            FLUSH
             PUBLISH
             end()
 

@@ -68,6 +68,12 @@ const (
 	// AggregateLock is held by a publisher that locks an aggregate, and never by a worker. The
 	// second key is the hashtext of the aggregate's type, a slash and its UUID.
 	AggregateLock int32 = 0x61676772 // "aggr"
+	// TurnLock is held by a publisher while it commits. The second key is the hash of an aggregate
+	// (db/schema/04_publishing_order.sql).
+	TurnLock int32 = 0x7475726e // "turn"
+	// CommitsLock is shared by the holders of TurnLock. A publisher with many aggregates takes it
+	// exclusively instead.
+	CommitsLock int32 = 0x636d7473 // "cmts"
 )
 
 // The keys of the single-key advisory locks.

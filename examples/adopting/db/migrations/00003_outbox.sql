@@ -594,6 +594,236 @@ BEGIN
         BEGIN
             EXECUTE $outbox_sql$
 SET LOCAL lock_timeout = '1s';
+-- db/schema/04_publishing_order.sql
+CREATE UNLOGGED TABLE events.outbox_committing (
+    first_id   BIGINT,  -- the transaction's first event
+    aggregate  INTEGER  -- the hash of that event's aggregate
+) WITH (vacuum_truncate = false);
+
+CREATE UNLOGGED TABLE events.outbox_moved (
+    moved_at  TIMESTAMPTZ PRIMARY KEY
+);
+
+CREATE FUNCTION events.outbox_sequence(outbox REGCLASS) RETURNS REGCLASS
+LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RETURN pg_get_serial_sequence(outbox::text, 'id');
+END
+$$;
+
+CREATE FUNCTION events.outbox_own(writer XID) RETURNS BOOLEAN
+LANGUAGE plpgsql AS $$
+DECLARE
+    own CONSTANT BIGINT := pg_current_xact_id()::text;
+    ahead CONSTANT INTEGER := (writer::text::bigint - own)::bit(32)::integer;
+BEGIN
+    RETURN ahead >= 0 AND pg_xact_status((own + ahead)::text::xid8) = 'in progress';
+END
+$$;
+
+CREATE FUNCTION events.outbox_take_turn() RETURNS VOID
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '500ms' AS $$
+DECLARE
+    noted CONSTANT TEXT := current_setting('outbox.aggregates');
+BEGIN
+    IF noted LIKE '{%' THEN
+        PERFORM pg_advisory_xact_lock_shared(x'636d7473'::int, 0); -- "cmts"
+        PERFORM pg_advisory_xact_lock(x'7475726e'::int, hash) -- "turn"
+        FROM unnest(noted::integer[]) hash ORDER BY hash;
+    ELSE
+        PERFORM pg_advisory_xact_lock(x'636d7473'::int, 0);
+    END IF;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    RETURN;
+END
+$$;
+
+CREATE FUNCTION events.outbox_renumber(first_id BIGINT) RETURNS VOID
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    noted CONSTANT TEXT := current_setting('outbox.aggregates');
+    hashes CONSTANT INTEGER[] := CASE WHEN noted LIKE '{%' THEN noted END;
+    last_id CONSTANT BIGINT := pg_sequence_last_value(events.outbox_sequence('events.outbox'));
+    top CONSTANT XID := pg_current_xact_id()::xid;
+    overtaken BIGINT[];
+    old_id BIGINT;
+    used BOOLEAN;
+BEGIN
+    -- A higher level cannot see the other events, and a read could make the transaction fail.
+    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RETURN;
+    END IF;
+    -- Most transactions end here, at a third of the cost of the next query.
+    PERFORM FROM events.outbox o
+    WHERE o.id BETWEEN first_id AND last_id AND o.xmin <> top
+      AND (uuid_hash(o.aggregate_id) = ANY (hashes)) IS NOT FALSE
+    ORDER BY o.id LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    FOR overtaken IN
+        SELECT array_agg(e.id) FILTER (WHERE e.own)
+        FROM (
+            SELECT o.id, o.aggregate_type, o.aggregate_id, o.occurred_at,
+                   o.xmin = top OR events.outbox_own(o.xmin) AS own
+            FROM events.outbox o
+            WHERE o.id BETWEEN first_id AND last_id
+              AND (uuid_hash(o.aggregate_id) = ANY (hashes)) IS NOT FALSE
+            ORDER BY o.id OFFSET 0) e
+        WHERE e.own OR NOT EXISTS (
+            SELECT FROM events.outbox_moved m WHERE m.moved_at = e.occurred_at OFFSET 0)
+        GROUP BY e.aggregate_id, e.aggregate_type
+        HAVING min(e.id) FILTER (WHERE e.own) < max(e.id) FILTER (WHERE NOT e.own)
+    LOOP
+        FOR old_id, used IN
+            SELECT o.id, o.xmax <> '0' -- a foreign key locks the row that it refers to
+                OR strpos(current_setting('outbox.used_ids', true) || ',', ',' || o.id || ',') > 0
+            FROM events.outbox o WHERE o.id = ANY (overtaken) ORDER BY o.id
+        LOOP
+            IF used THEN
+                RAISE serialization_failure USING MESSAGE = format(
+                    'event %s needs a new id, because a later event of its aggregate has committed '
+                        || 'first, but the transaction has used its id: retry the transaction, '
+                        || 'or lock the aggregate before you publish', old_id);
+            END IF;
+            UPDATE events.outbox o SET id = DEFAULT WHERE o.id = old_id;
+        END LOOP;
+    END LOOP;
+END
+$$;
+
+CREATE FUNCTION events.outbox_note_publish() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    noted pg_catalog.text := pg_catalog.current_setting('outbox.aggregates', true);
+    hashes INTEGER[];
+BEGIN
+    IF noted OPERATOR(pg_catalog.=) 'many'
+       OR TG_RELID OPERATOR(pg_catalog.<>) 'events.outbox'::pg_catalog.regclass
+    THEN
+        RETURN NEW;
+    END IF;
+    IF noted OPERATOR(pg_catalog.<>) '' THEN
+        hashes := pg_catalog.array_remove(noted::integer[], pg_catalog.uuid_hash(NEW.aggregate_id));
+        noted := pg_catalog.set_config('outbox.aggregates', CASE
+            WHEN pg_catalog.cardinality(hashes) OPERATOR(pg_catalog.=) 32 THEN 'many'
+            ELSE pg_catalog.array_append(hashes, pg_catalog.uuid_hash(NEW.aggregate_id))
+                ::pg_catalog.text END, true);
+        RETURN NEW;
+    END IF;
+    BEGIN
+        IF (NEW.published_at IS NULL AND NEW.next_retry_at IS NULL AND NEW.id OPERATOR(pg_catalog.=)
+            pg_catalog.currval(events.outbox_sequence('events.outbox'))) IS NOT TRUE
+        THEN
+            RETURN NEW;
+        END IF;
+    EXCEPTION WHEN object_not_in_prerequisite_state THEN -- this session has drawn no id
+        RETURN NEW;
+    END;
+    noted := pg_catalog.set_config('outbox.aggregates',
+        ARRAY[pg_catalog.uuid_hash(NEW.aggregate_id)]::pg_catalog.text, true);
+    INSERT INTO events.outbox_committing VALUES (NEW.id, pg_catalog.uuid_hash(NEW.aggregate_id));
+    RETURN NEW;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_note_publish() FROM PUBLIC;
+
+CREATE FUNCTION events.outbox_queue_last() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off AS $$
+BEGIN
+    IF TG_RELID OPERATOR(pg_catalog.=) 'events.outbox_committing'::pg_catalog.regclass
+       AND NOT pg_catalog.current_setting('transaction_read_only')::boolean -- after a late SET
+    THEN
+        DELETE FROM events.outbox_committing c WHERE c.ctid OPERATOR(pg_catalog.=) NEW.ctid;
+    END IF;
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_queue_last() FROM PUBLIC;
+
+CREATE FUNCTION events.outbox_keep_order() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    ignored pg_catalog.text; -- an assignment costs a fraction of a PERFORM
+BEGIN
+    IF TG_RELID OPERATOR(pg_catalog.<>) 'events.outbox_committing'::pg_catalog.regclass THEN
+        RETURN NULL;
+    END IF;
+    -- After SET CONSTRAINTS ALL IMMEDIATE, the call comes at once, from within outbox_queue_last.
+    IF pg_catalog.pg_trigger_depth() OPERATOR(pg_catalog.>) 1 THEN
+        SET CONSTRAINTS events.outbox_queue_last, events.outbox_keep_order DEFERRED;
+        INSERT INTO events.outbox_committing VALUES (OLD.*);
+        RETURN NULL;
+    END IF;
+    -- Usually the transaction has one aggregate, its turn is free, and nobody has drawn a later id.
+    IF NOT (pg_catalog.current_setting('outbox.aggregates')
+                OPERATOR(pg_catalog.=) ARRAY[OLD.aggregate]::pg_catalog.text
+            AND pg_catalog.pg_try_advisory_xact_lock_shared(x'636d7473'::int, 0)
+            AND pg_catalog.pg_try_advisory_xact_lock(x'7475726e'::int, OLD.aggregate))
+    THEN
+        ignored := events.outbox_take_turn();
+    END IF;
+    IF OLD.first_id OPERATOR(pg_catalog.<)
+        pg_catalog.pg_sequence_last_value(events.outbox_sequence('events.outbox'))
+    THEN
+        ignored := events.outbox_renumber(OLD.first_id);
+    END IF;
+    ignored := pg_catalog.set_config('outbox.aggregates', '', true); -- a trigger may publish again
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_keep_order() FROM PUBLIC;
+
+DO $$
+BEGIN
+    PERFORM pg_catalog.pg_advisory_xact_lock_shared(x'636d7473'::int, 1),
+        pg_catalog.pg_try_advisory_xact_lock_shared(x'636d7473'::int, 1),
+        pg_catalog.pg_try_advisory_xact_lock(x'636d7473'::int, 1),
+        pg_catalog.pg_advisory_xact_lock(x'636d7473'::int, 1);
+END
+$$;
+
+CREATE CONSTRAINT TRIGGER outbox_queue_last
+AFTER INSERT ON events.outbox_committing
+DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_queue_last();
+
+CREATE CONSTRAINT TRIGGER outbox_keep_order
+AFTER DELETE ON events.outbox_committing
+DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_keep_order();
+
+CREATE TRIGGER outbox_note_publish
+BEFORE INSERT ON events.outbox
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_note_publish();
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 5';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 5' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
 -- db/schema/05_notifications.sql
 CREATE FUNCTION events.outbox_notify() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER AS $$
@@ -705,7 +935,7 @@ CREATE TRIGGER outbox_announce_reset
 AFTER INSERT OR UPDATE OF namespace OR DELETE OR TRUNCATE ON events.outbox_meta
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_announce_retry();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 5';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 6';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -722,7 +952,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 5' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 6' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -791,7 +1021,7 @@ CREATE TABLE events.outbox_subscriber (
     -- version can be reverted.
     links           JSONB NOT NULL DEFAULT '[]'
 );
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 6';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 7';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -808,7 +1038,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 6' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 7' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1182,7 +1412,7 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_complete(BIGINT, TEXT) FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 7';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 8';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1199,7 +1429,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 7' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 8' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1357,7 +1587,7 @@ BEGIN
     advanced := FOUND AND remaining <> stored.checkpoint;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 8';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 9';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1374,7 +1604,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 8' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 9' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1569,7 +1799,7 @@ AFTER INSERT OR UPDATE OF name, types, missing_since, registration OR DELETE
 ON events.outbox_subscriber
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_end_registration();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 9';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 10';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1586,7 +1816,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 9' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 10' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1739,7 +1969,7 @@ AFTER INSERT ON events.outbox_deleted
 DEFERRABLE INITIALLY DEFERRED
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_clear_marks();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 10';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 11';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1756,7 +1986,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 10' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 11' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1783,7 +2013,24 @@ CREATE INDEX outbox_scheduled_refused_idx
 ON events.outbox_scheduled (due_at)
 WHERE retry_at IS NOT NULL;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 11';
+CREATE FUNCTION events.outbox_refuse_key() RETURNS TRIGGER
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RAISE unique_violation USING MESSAGE = format(
+        'the key belongs to a waiting %s of another aggregate, which %s would replace: '
+            || 'give each feature''s keys their own prefix, or cancel that event first',
+        OLD.event_type, NEW.event_type);
+END
+$$;
+
+CREATE TRIGGER outbox_refuse_key
+AFTER UPDATE OF event_type ON events.outbox_scheduled
+FOR EACH ROW
+WHEN (NEW.event_type <> OLD.event_type
+      AND (NEW.aggregate_type <> OLD.aggregate_type OR NEW.aggregate_id <> OLD.aggregate_id))
+EXECUTE FUNCTION events.outbox_refuse_key();
+
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 12';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1920,7 +2167,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 11' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 12' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1986,13 +2233,19 @@ BEGIN
                     CONTINUE;
                 END IF;
                 UPDATE events.outbox_scheduled s
-                SET last_error = left(SQLERRM, 1000),
+                SET last_error = CASE WHEN SQLSTATE NOT LIKE '22%' THEN left(SQLERRM, 1000)
+                        -- The message of a data exception quotes the value.
+                        ELSE 'the database rejected a value (SQLSTATE ' || SQLSTATE || ')' END,
                     retry_at = clock_timestamp() + LEAST(GREATEST(now() - s.due_at, '5 s'), '5 min')
                 WHERE s.key = keys[1];
                 refused := refused + 1;
         END;
         keys := keys[size + 1:];
     END LOOP;
+    IF moved > 0 THEN
+        DELETE FROM events.outbox_moved m WHERE m.moved_at < now() - interval '1 day';
+        INSERT INTO events.outbox_moved VALUES (now()) ON CONFLICT DO NOTHING;
+    END IF;
 
     SELECT COALESCE(min(COALESCE(s.retry_at, s.due_at)) <= now(), false) INTO more
     FROM events.outbox_scheduled s;
@@ -2001,40 +2254,6 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_move_due() FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 12';
-$outbox_sql$;
-            RETURN;
-        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-            IF try = 10 THEN
-                RAISE;
-            END IF;
-        END;
-        PERFORM pg_catalog.pg_sleep(2);
-    END LOOP;
-END
-$outbox_step$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-DO $outbox_step$
-BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 12' THEN
-        RETURN;
-    END IF;
-    FOR try IN 1..10 LOOP
-        BEGIN
-            EXECUTE $outbox_sql$
-SET LOCAL lock_timeout = '1s';
--- db/schema/12_inbox.sql
-CREATE TABLE events.outbox_received (
-    source       TEXT NOT NULL,
-    id           TEXT NOT NULL,
-    received_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
-    PRIMARY KEY (source, id)
-);
-
-CREATE INDEX outbox_received_at_idx
-ON events.outbox_received (received_at);
 COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 13';
 $outbox_sql$;
             RETURN;
@@ -2053,6 +2272,40 @@ $outbox_step$;
 DO $outbox_step$
 BEGIN
     IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 13' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
+-- db/schema/12_inbox.sql
+CREATE TABLE events.outbox_received (
+    source       TEXT NOT NULL,
+    id           TEXT NOT NULL,
+    received_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
+    PRIMARY KEY (source, id)
+);
+
+CREATE INDEX outbox_received_at_idx
+ON events.outbox_received (received_at);
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 14';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 14' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2145,7 +2398,7 @@ AS $$
           ORDER BY o.next_retry_at OFFSET 0) e
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 14';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 15';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2174,7 +2427,7 @@ FROM events.outbox_failed();
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 14' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 15' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2363,7 +2616,7 @@ CREATE TRIGGER outbox_restart_subscriptions
 AFTER TRUNCATE ON events.outbox_attempt
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_track_subscriptions();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 15';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 16';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2380,7 +2633,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 15' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 16' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2521,7 +2774,7 @@ WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> '
            @> '{id, event, kept_at, kept_by}');
 
 SELECT events.outbox_drop_statistics('events.outbox');
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 16';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 17';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2538,7 +2791,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 16' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 17' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2569,7 +2822,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 17';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 18';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2586,7 +2839,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 17' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 18' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2666,7 +2919,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 18';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 19';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2683,7 +2936,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 18' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 19' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2727,7 +2980,8 @@ DECLARE
         events.outbox_deleted,
         events.outbox_replica,
         events.outbox_subscription,
-        events.outbox_failures
+        events.outbox_failures,
+        events.outbox_committing, events.outbox_moved
     }'::text[]) name WHERE pg_catalog.to_regclass(name) IS NOT NULL);
     names TEXT;
 BEGIN
@@ -2915,12 +3169,16 @@ DROP FUNCTION IF EXISTS events.outbox_failed();
 DROP FUNCTION IF EXISTS events.outbox_fence(subscriber_name text, token bigint);
 DROP FUNCTION IF EXISTS events.outbox_move_due(OUT moved integer, OUT refused integer, OUT more boolean, OUT next_at timestamp with time zone);
 DROP FUNCTION IF EXISTS events.outbox_notify_mode();
+DROP FUNCTION IF EXISTS events.outbox_own(writer xid);
 DROP FUNCTION IF EXISTS events.outbox_ranges(ids int8multirange);
 DROP FUNCTION IF EXISTS events.outbox_record_subscription(subscriber_name text);
+DROP FUNCTION IF EXISTS events.outbox_renumber(first_id bigint);
 DROP FUNCTION IF EXISTS events.outbox_scan(subscriber_name text, ids int8multirange, only_unpublished boolean, most integer, OUT unmarked bigint[], OUT reached bigint);
 DROP FUNCTION IF EXISTS events.outbox_schema_version();
+DROP FUNCTION IF EXISTS events.outbox_sequence(outbox regclass);
 DROP FUNCTION IF EXISTS events.outbox_set_notify(mode text);
 DROP FUNCTION IF EXISTS events.outbox_settle(first_ids bigint[], last_ids bigint[], identities bytea, server timestamp with time zone, mark_subscribers text[], mark_blocks bigint[], mark_bits text[], owed_ids bigint[], subscribers text[], old_counts integer[], new_counts integer[], delays_us bigint[], errors text[]);
+DROP FUNCTION IF EXISTS events.outbox_take_turn();
 DROP FUNCTION IF EXISTS events.outbox_unmarked(subscriber_name text, from_id bigint, to_id bigint, most integer);
 DROP FUNCTION IF EXISTS events.publish(aggregate_type anycompatible, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb, lock_aggregate boolean);
 DROP FUNCTION IF EXISTS events.publish(aggregate_type anycompatible, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb, lock_aggregate boolean);
@@ -2932,11 +3190,13 @@ DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, a
 DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type text, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
 DROP TABLE
     events.outbox_action,
+    events.outbox_committing,
     events.outbox_deleted,
     events.outbox_discarded,
     events.outbox_group,
     events.outbox_mark,
     events.outbox_minute,
+    events.outbox_moved,
     events.outbox_period,
     events.outbox_receipt,
     events.outbox_received,
@@ -2953,6 +3213,7 @@ DROP TRIGGER IF EXISTS outbox_keep_owed ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_keep_pending ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_keep_published ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_keep_retry_count ON events.outbox;
+DROP TRIGGER IF EXISTS outbox_note_publish ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_notify ON events.outbox;
 DROP TABLE events.outbox_attempt;
 DROP TABLE events.outbox_delivery;
@@ -2973,10 +3234,14 @@ DROP FUNCTION IF EXISTS events.outbox_end_registration();
 DROP FUNCTION IF EXISTS events.outbox_fence_receipt();
 DROP FUNCTION IF EXISTS events.outbox_follow_subscriber();
 DROP FUNCTION IF EXISTS events.outbox_keep_dropped();
+DROP FUNCTION IF EXISTS events.outbox_keep_order();
 DROP FUNCTION IF EXISTS events.outbox_keep_owed();
 DROP FUNCTION IF EXISTS events.outbox_keep_published();
 DROP FUNCTION IF EXISTS events.outbox_keep_retry_count();
+DROP FUNCTION IF EXISTS events.outbox_note_publish();
 DROP FUNCTION IF EXISTS events.outbox_notify();
+DROP FUNCTION IF EXISTS events.outbox_queue_last();
+DROP FUNCTION IF EXISTS events.outbox_refuse_key();
 DROP FUNCTION IF EXISTS events.outbox_track_subscriptions();
 $outbox_sql$;
             RETURN;
