@@ -68,7 +68,7 @@ func newDatabase(t *testing.T, old bool) *database {
 	_, err = d.pool.Exec(t.Context(), `
 		CREATE TABLE published (event int PRIMARY KEY);
 		CREATE TABLE effect (position serial, subscriber text, event int);
-		CREATE TABLE flush ();`+promisedSchema)
+		CREATE TABLE flush ();`+promisedSchema+renumberedSchema)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,13 +128,14 @@ func (r *run) noteMarks() (left int) {
 	r.db.up.RLock()
 	defer r.db.up.RUnlock()
 	r.noteMoves()
+	idsKnown := r.noteNewIDs()
 	var names []string
 	var calls []int
 	var ids []int64
 	r.locked(func() {
 		for name, s := range r.history.Subscribers {
 			for i, c := range s.Calls {
-				if e := r.history.Events[c.Event]; c.Marked == Never && c.To != Never && e.Fate == Committed {
+				if e := r.history.Events[c.Event]; c.Marked == Never && c.To != Never && e.Fate == Committed && (c.From < idsKnown || !ofRaced.have(e.Aggregate)) {
 					names = append(names, name)
 					calls = append(calls, i)
 					ids = append(ids, e.ID)

@@ -26,7 +26,8 @@
 // seven, such as 7 and 8, one group has 20 subscribers, most with an event type of their own. The
 // seed decides what happens to each part:
 //
-//   - Publishers commit late, roll back, send bursts, and leave a transaction open.
+//   - Publishers commit late, overtake each other without a lock, roll back, send bursts, and leave
+//     a transaction open.
 //   - Receivers are slow or unavailable, fail, reject events, respond with 429, and hang for a
 //     minute.
 //   - Replicas stop cleanly, are killed, freeze, and lose their sessions.

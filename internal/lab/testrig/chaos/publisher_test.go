@@ -19,8 +19,8 @@ const (
 	crowdTypes = "abcdefghijkl"
 )
 
-// aggregates is a range of aggregates. Each range has one publisher at a time, so the order of ids
-// in an aggregate is the order of commits.
+// aggregates is a range of aggregates. Each range has one publisher, which lists its events in the
+// history in the order of their commits.
 type aggregates struct{ first, count int }
 
 func (a aggregates) have(n int) bool { return a.first <= n && n < a.first+a.count }
@@ -29,6 +29,7 @@ var (
 	ofSteady   = aggregates{0, 12}
 	ofLate     = aggregates{20, 3}
 	ofPassing  = aggregates{30, 3}
+	ofRaced    = aggregates{35, 2}
 	ofOpen     = aggregates{40, 1}
 	ofFailover = aggregates{50, 12}
 	ofHung     = aggregates{70, 1}
@@ -48,6 +49,7 @@ type publication struct {
 	tx     pgx.Tx
 	err    error
 	events []int
+	drafts []outbox.Message // the last events, which are not published yet
 }
 
 func (r *run) begin(pool *pgxpool.Pool) *publication {
@@ -67,24 +69,37 @@ func (p *publication) add(in aggregates, count int) *publication {
 	return p.addOf(p.publishedTypes(), in, count)
 }
 
-// addOf publishes events of the given types. It writes each into the table "published" too, which
-// no archive touches.
+// addOf publishes events of the given types.
 func (p *publication) addOf(types string, in aggregates, count int) *publication {
 	if p.err != nil {
 		return p
 	}
-	var events []int
-	var messages []outbox.Message
+	return p.draft(types, in, count).send()
+}
+
+// draft gives events their place in the history.
+func (p *publication) draft(types string, in aggregates, count int) *publication {
 	p.locked(func() {
 		for range count {
 			e := Event{Span: Span{p.now(), Never}, Aggregate: in.first + p.dice.IntN(in.count), Type: string(types[p.dice.IntN(len(types))]), Fate: Undecided}
 			n := len(p.history.Events)
 			p.history.Events = append(p.history.Events, e)
-			events = append(events, n)
-			messages = append(messages, outbox.Message{AggregateType: "order", AggregateID: outbox.AggregateID("order", e.Aggregate), EventType: e.Type, Data: payload{n}})
+			p.events = append(p.events, n)
+			p.drafts = append(p.drafts, outbox.Message{AggregateType: "order", AggregateID: outbox.AggregateID("order", e.Aggregate), EventType: e.Type, Data: payload{n}})
 		}
 	})
-	p.events = append(p.events, events...)
+	return p
+}
+
+// send publishes the drafts. It writes each into the table "published" too, which no archive
+// touches.
+func (p *publication) send() *publication {
+	if p.err != nil {
+		return p
+	}
+	messages := p.drafts
+	p.drafts = nil
+	events := p.events[len(p.events)-len(messages):]
 	var ids []int64
 	ids, p.err = outbox.PublishBatch(p.ctx, p.tx, messages)
 	if p.err != nil {
@@ -170,4 +185,43 @@ func (r *run) publishLate() {
 	_ = waking.end(Committed)
 	r.sleep(r.upTo(3 * time.Millisecond))
 	_ = late.end(Committed)
+}
+
+// renumberedSchema creates the table "renumbered", which has the new id of each overtaken event.
+const renumberedSchema = `;
+	CREATE TABLE renumbered (event int, id bigint);
+	CREATE FUNCTION note_id() RETURNS trigger LANGUAGE plpgsql SET search_path = public AS $$
+	BEGIN
+		INSERT INTO renumbered VALUES ((NEW.payload->'data'->>'N')::int, NEW.id);
+		RETURN NULL;
+	END $$;
+	CREATE TRIGGER note_id AFTER UPDATE OF id ON events.outbox FOR EACH ROW EXECUTE FUNCTION note_id()`
+
+// publishOvertaken runs two transactions on the same aggregates, without a lock. The one that
+// publishes first commits last.
+func (r *run) publishOvertaken() {
+	r.sleep(r.upTo(1500 * time.Millisecond))
+	types := r.publishedTypes()
+	fast := r.begin(r.db.pool).draft(types, ofRaced, 2)
+	slow := r.begin(r.db.pool).draft(types, ofRaced, 2).send()
+	defer slow.end(RolledBack)
+	if fast.send().end(Committed) != nil {
+		return // That commit may still be under way.
+	}
+	// Without a pause, a worker may fetch the events of both together, and know only their ids.
+	r.sleep(time.Duration(r.roll(2)) * r.upTo(200*time.Millisecond))
+	_ = slow.add(ofRaced, 1).end(Committed)
+}
+
+// noteNewIDs records the ids that overtaken events have got, and returns the time before it asked.
+// The database must be up.
+func (r *run) noteNewIDs() (asked time.Duration) {
+	asked = r.now()
+	renumbered := column[[]int64](r, r.db.pool, "SELECT ARRAY[event, id] FROM renumbered")
+	r.locked(func() {
+		for _, pair := range renumbered {
+			r.history.Events[pair[0]].ID = pair[1]
+		}
+	})
+	return asked
 }

@@ -109,7 +109,7 @@ func (r *run) direct() {
 	var over atomic.Bool
 	var others sync.WaitGroup
 	defer others.Wait()
-	for _, publish := range []func(){r.publishSteadily, r.publishLate, r.scheduleAndCancel} {
+	for _, publish := range []func(){r.publishSteadily, r.publishLate, r.publishOvertaken, r.scheduleAndCancel} {
 		others.Go(func() {
 			for !over.Load() {
 				r.awaitPublishing()
