@@ -184,7 +184,8 @@ func TestOnlyTheCulpritFails(t *testing.T) {
 	}
 }
 
-// A handler that begins another transaction must not make the others' events look delivered.
+// A handler that begins another transaction must not make the others' events look delivered. Its
+// own event has no receipt, so it must not count as delivered either, nor repeat without end.
 func TestReplacedSharedTransaction(t *testing.T) {
 	t.Parallel()
 	l := newSharedLedger(t)
@@ -195,7 +196,11 @@ func TestReplacedSharedTransaction(t *testing.T) {
 		return tx.exec(ctx, fmt.Sprintf("ROLLBACK AND CHAIN; INSERT INTO booked (event, attempt) VALUES (%d, 1)", culprit))
 	}
 	l.start(l.handler("pool"))
-	l.awaitDone()
+	awaitRows(t, l.Pool, "events.outbox_owed", 1, fmt.Sprintf("outbox_id = %d AND next_retry_at = 'infinity'", culprit))
+	eventually(t, l.Pool, 1, isUndelivered+" OR EXISTS (SELECT FROM events.outbox_receipt)")
+	awaitRows(t, l.Pool, "booked", 2, fmt.Sprint("event = ", culprit))
+	l.Exec(t, "DELETE FROM booked WHERE event = $1", culprit)
+	l.awaitBooked(sharedEvents - 1)
 }
 
 func TestHangingEventHoldsUpOnlyItsAggregate(t *testing.T) {

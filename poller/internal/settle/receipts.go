@@ -69,21 +69,18 @@ func holdBackSuccessors(batch []queue.Outcome, lost map[*queue.Row]Loss) {
 	}
 }
 
-// maxMisses is how often an event is handled again on one session of the owner. A failover or a
-// crash ends that session, so a receipt that keeps missing is the handler's fault. Without a limit,
-// a handler that rolls the receipt back and commits its own writes would repeat them forever.
-const maxMisses = 2
-
-// neverCommits replaces a success whose receipt has been missing more than [maxMisses] times.
+// neverCommits replaces a success whose receipt is missing for the second time.
 var neverCommits = &dispatch.Outcome{
 	Kind:  dispatch.Dead,
-	Error: "the handler keeps succeeding, but the record of the delivery is not committed; it must not end its transaction, or use a copy of the database",
+	Error: "the handler has succeeded twice, but the record of the delivery was not committed; it must not send ROLLBACK, or use a copy of the database",
 }
 
-// misses counts the [Uncommitted] successes of the events from one origin.
+// misses holds the [Uncommitted] successes of the events from one origin. A failover or a crash
+// leads to a new origin, so a second miss is the handler's fault. A handler that rolls the receipt
+// back and commits its own writes would otherwise repeat them forever.
 type misses struct {
 	origin *queue.Origin
-	counts map[delivery]int
+	missed map[delivery]bool
 }
 
 // delivery identifies one event for one subscriber.
@@ -92,25 +89,25 @@ type delivery struct {
 	id         int64
 }
 
-// record counts the misses of a batch that has been written.
+// record adds the misses of a batch that has been written.
 func (m *misses) record(lost map[*queue.Row]Loss) {
 	for r, loss := range lost {
 		if loss != Uncommitted {
 			continue
 		}
 		if r.Origin != m.origin {
-			*m = misses{origin: r.Origin, counts: make(map[delivery]int)}
+			*m = misses{origin: r.Origin, missed: make(map[delivery]bool)}
 		}
-		m.counts[delivery{r.Subscriber, r.ID}]++
+		m.missed[delivery{r.Subscriber, r.ID}] = true
 	}
 }
 
-// giveUp turns the successes in batch that have missed too often into dead letters, and removes
-// them from lost.
+// giveUp turns the successes in batch that have missed before into dead letters, and removes them
+// from lost.
 func (m *misses) giveUp(batch []queue.Outcome, lost map[*queue.Row]Loss) {
 	for i, o := range batch {
 		r := o.Row
-		if lost[r] == Uncommitted && r.Origin == m.origin && m.counts[delivery{r.Subscriber, r.ID}] >= maxMisses {
+		if lost[r] == Uncommitted && r.Origin == m.origin && m.missed[delivery{r.Subscriber, r.ID}] {
 			batch[i].Result = neverCommits
 			delete(lost, r)
 		}

@@ -78,14 +78,11 @@ func TestSuccessIsMarkedOnlyWithItsReceipt(t *testing.T) {
 		})
 		run("a handler that never commits it is given up", func(t *testing.T, f *fixture) {
 			batch := f.complete(1)
-			for range 2 * maxMisses { // Each outage ends the owner's session.
+			for range 3 { // Each outage ends the owner's session.
 				batch[0].Row.Origin = new(f.origin)
 				expect.Items(t, "settlements after an outage", flagsOf(f.settle(batch)), "1 undone")
 			}
-			for range maxMisses - 1 {
-				expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1 undone")
-			}
-			expect.Items(t, "the last settlements", flagsOf(f.settle(batch)), "1 dead")
+			expect.Items(t, "settlements without an outage", flagsOf(f.settle(batch)), "1 dead")
 		})
 	})
 }
