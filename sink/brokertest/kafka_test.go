@@ -17,7 +17,6 @@ import (
 
 	"github.com/outbox/outbox/internal/lab/testrig/installed"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/sink/kafka"
 )
 
 // ask sends a request to a broker.
@@ -108,10 +107,20 @@ func TestKafkaTopicMadeAgain(t *testing.T) {
 func TestKafkaTimestamp(t *testing.T) {
 	t.Parallel()
 	b := startKafka(t)
-	e := newEvent("order")
-	e.OccurredAt = time.Now().Add(-5 * 24 * time.Hour).Truncate(time.Second)
-	for topic, option := range map[string]string{"old": "", "new": "&timestamp=sent"} {
-		s, logs := openWith(t, "kafka://"+b.server+"/"+topic+"?create=true"+option, kafka.Scheme)
+	const day = 24 * time.Hour // The topics keep a record for seven days.
+	for topic, c := range map[string]struct {
+		option       string
+		age          time.Duration
+		wantOccurred bool
+	}{
+		"recent":   {"", 3 * day, true},
+		"old":      {"", 5 * day, false},
+		"occurred": {"&timestamp=occurred", 5 * day, true},
+		"sent":     {"&timestamp=sent", day, false},
+	} {
+		e := newEvent("order")
+		e.OccurredAt = time.Now().Add(-c.age).Truncate(time.Second)
+		s := open(t, "kafka://"+b.server+"/"+topic+"?create=true"+c.option)
 		sendUntilTaken(t, s, e)
 		client, err := kgo.NewClient(kgo.SeedBrokers(b.server), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond))
 		must(t, err)
@@ -119,9 +128,8 @@ func TestKafkaTimestamp(t *testing.T) {
 		client.Close()
 		must(t, fetched.Err())
 		at := fetched.Records()[0].Timestamp
-		old := topic == "old"
-		if at.Equal(e.OccurredAt) != old || (logs.count("old_timestamp") == 1) != old {
-			t.Errorf("%s: the timestamp is %s; log: %v", topic, at, logs.lines)
+		if at.Equal(e.OccurredAt) != c.wantOccurred || at.Before(e.OccurredAt) {
+			t.Errorf("%s: the timestamp is %s for an event of %s", topic, at, e.OccurredAt)
 		}
 	}
 }

@@ -98,6 +98,7 @@ func (d *delivery) nextBatches(ctx context.Context) []*batch {
 			}
 			continue
 		}
+		r.Timestamp = s.timestamps.choose(r.Timestamp, now, t.retention)
 		err := s.options.assign(r, t)
 		if err != nil {
 			o.err = s.classify(r, err)
@@ -109,7 +110,6 @@ func (d *delivery) nextBatches(ctx context.Context) []*batch {
 		}
 		if batches[p].hasRoomFor(o) {
 			batches[p].add(o)
-			s.warnOfAge(r, t, now)
 		}
 	}
 	return slices.Collect(maps.Values(batches))

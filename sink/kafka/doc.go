@@ -10,9 +10,10 @@
 // the URL. It waits for all in-sync replicas (acks=all). A running sink notices new partitions
 // within 5 s, and each key moves at most once.
 //
-// Without ?timestamp=sent, a record's timestamp is the time when the event occurred. The sink then
-// logs old_timestamp when an event is older than half the topic's retention, and Kafka 4 refuses an
-// event whose time is more than an hour ahead.
+// A record's timestamp is the time when the event occurred. Kafka measures retention from it, so an
+// event that is older than half the topic's retention gets the time of sending instead. With
+// ?timestamp=occurred or ?timestamp=sent, all records get that one time. Kafka 4 refuses a
+// timestamp that is more than an hour ahead.
 //
 // # Failures
 //
@@ -63,10 +64,10 @@
 //
 // The guide lists the [privileges] that ?create=true needs.
 //
-// The sink reads cleanup.policy and max.message.bytes at first use and every five minutes, which
-// requires the permission DescribeConfigs. Without that permission, the sink cannot warn of
-// compaction. It also has to split a batch in half whenever Kafka refuses the batch as too large,
-// which is slower but keeps the order.
+// The sink reads cleanup.policy, retention.ms and max.message.bytes at first use and every five
+// minutes, which requires the permission DescribeConfigs. Without that permission, the sink assumes
+// a retention of seven days, and cannot warn of compaction. It also has to split a batch in half
+// whenever Kafka refuses the batch as too large, which is slower but keeps the order.
 //
 // # Why the sink has its own producer
 //

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -97,10 +96,21 @@ func (s *kafkaSink) parseSettings(topic string, configs []kmsg.DescribeConfigsRe
 	return read
 }
 
-// warnOfAge logs a warning if a record is already older than half of its topic's retention.
-func (s *kafkaSink) warnOfAge(r *kgo.Record, t *topicInfo, now time.Time) {
-	if t.retention > 0 && now.Sub(r.Timestamp) > t.retention/2 && !s.logged.Lately(r.Topic, now) {
-		s.log.Warn().Stringer("sink", s).Str("topic", r.Topic).Stringer("retention", t.retention).
-			Msg("old_timestamp: Kafka can delete old events before they are read; use ?timestamp=sent")
+// timestamps is the option ?timestamp=.
+type timestamps string
+
+const (
+	autoTimestamps     timestamps = "auto"
+	occurredTimestamps timestamps = "occurred"
+	sentTimestamps     timestamps = "sent"
+)
+
+// choose returns the timestamp of a record. By default, an event that has used up half of its
+// topic's retention gets the present time, or Kafka could delete it before anybody has read it.
+func (ts timestamps) choose(occurred, now time.Time, retention time.Duration) time.Time {
+	old := retention > 0 && now.Sub(occurred) > retention/2
+	if ts == sentTimestamps || ts == autoTimestamps && old {
+		return now
 	}
+	return occurred
 }
