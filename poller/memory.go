@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/session"
@@ -124,7 +125,7 @@ func (p *Poller) onSettled(list []queue.Settlement) {
 func (p *Poller) logUndone(list []queue.Settlement) {
 	var undone int
 	for i := range list {
-		if list[i].Undone {
+		if list[i].Undone && list[i].Result.Kind == dispatch.Delivered {
 			undone++
 		}
 	}

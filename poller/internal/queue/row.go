@@ -260,8 +260,9 @@ type Settlement struct {
 	Reissued bool
 	// Fenced is true if the row's registration has ended. Nothing was written.
 	Fenced bool
-	// Undone is true if the database lacks the transaction of this success, or of an earlier one in
-	// its lane. Nothing was written, and Applied is false, so the lane reloads the event.
+	// Undone is true if the database lacks the transaction of this success or of an earlier one in
+	// its lane, or if a retry comes from an earlier run of the server. Nothing was written, and
+	// Applied is false, so the lane reloads the event.
 	Undone bool
 	// RetryAt is the committed next_retry_at of a retry.
 	RetryAt pgtype.Timestamptz

@@ -30,6 +30,7 @@ const (
 	Consumed                    // the success has no receipt, because the event is already delivered
 	Uncommitted                 // the success has no receipt, and the event is undelivered
 	Behind                      // an earlier success of the lane is Uncommitted
+	Stale                       // the retry's event was fetched before the server restarted
 )
 
 // FindLost returns the rows whose events no longer exist in the database.

@@ -3,9 +3,11 @@ package settle
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -67,6 +69,30 @@ func holdBackSuccessors(batch []queue.Outcome, lost map[*queue.Row]Loss) {
 			lost[o.Row] = Behind
 		}
 	}
+}
+
+// findStaleRetries returns the retries in batch whose events come from an earlier run of the server.
+// That run may have lost the deliveries of their aggregates' earlier events. A stored retry would
+// become due ahead of those, so the event is read again in its turn instead.
+func findStaleRetries(ctx context.Context, q *eventsdb.Queries, batch []queue.Outcome) (map[*queue.Row]Loss, error) {
+	isRetry := func(o queue.Outcome) bool {
+		return o.Result.Kind == dispatch.Retry && o.Row.Origin.HandlerContext != nil
+	}
+	if !slices.ContainsFunc(batch, isRetry) {
+		return nil, nil
+	}
+	run, err := q.ServerRun(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("identify the server: %w", err)
+	}
+	server := pgsession.Server{Started: run.ServerStarted.Time, Recovered: run.ServerRecovered}
+	stale := make(map[*queue.Row]Loss)
+	for _, o := range batch {
+		if isRetry(o) && pgsession.ServerChanged(o.Row.Origin.HandlerContext, server) {
+			stale[o.Row] = Stale
+		}
+	}
+	return stale, nil
 }
 
 // neverCommits replaces a success whose receipt is missing for the second time.

@@ -3,11 +3,13 @@ package settle
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -94,5 +96,28 @@ func TestReceiptsCostNoQuery(t *testing.T) {
 		f.commitReceipts(1, 2)
 		f.settle(batch)
 		expect.Items(t, "queries", f.takeQueries(), "Settle")
+	})
+}
+
+func TestRetryFromAnEarlierServerIsNotStored(t *testing.T) {
+	t.Parallel()
+	inBothGroups(t, func(run scenario) {
+		run("the others are", func(t *testing.T, f *fixture) {
+			batch := f.insert(1, 2, 3)
+			now := pgsession.Server{
+				Started:   batch[0].Row.Origin.ServerStart,
+				Recovered: selectAll[string](f, "SELECT "+pgsession.RecoveredSQL)[0],
+			}
+			restarted := pgsession.Server{Started: now.Started.Add(-time.Hour), Recovered: now.Recovered}
+			crashed := pgsession.Server{Started: now.Started, Recovered: "0/1"}
+			for i, server := range []pgsession.Server{restarted, crashed, now} {
+				origin := *batch[i].Row.Origin
+				origin.HandlerContext = pgsession.WithServer(t.Context(), server)
+				batch[i].Row.Origin = &origin
+				batch[i].Result = &dispatch.Outcome{Kind: dispatch.Retry, Error: "failed"}
+			}
+			expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1 undone", "2 undone", "3")
+			expect.Items(t, "failures", f.failures(), "3 waits after 1: failed")
+		})
 	})
 }

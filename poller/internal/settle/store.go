@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -179,9 +180,14 @@ var errUnrecognised = errors.New("an event has just been deleted, replaced or se
 // represent one of their characters.
 func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool) (w *Writes, err error) {
 	rules := Rules{Subscribers: st.Subscribers, Columns: st.Lone}
+	var stale map[*queue.Row]Loss
 	// plan also sets the result w, so that commit returns the last plan that was tried.
 	plan := func(lost map[*queue.Row]Loss) *Writes {
 		rules.Lost = lost
+		if len(stale) > 0 {
+			rules.Lost = maps.Clone(stale)
+			maps.Copy(rules.Lost, lost)
+		}
 		w = PlanWrites(batch, rules)
 		w.Settle.Subscriber = st.Subscribers[0]
 		w.Settle.Registration = registrationOf(batch)
@@ -195,6 +201,9 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 	}
 
 	rules.wantedElsewhere, err = st.wantedElsewhere.lookup(ctx, st.queries(), st.Subscribers, batch)
+	if err == nil {
+		stale, err = findStaleRetries(ctx, st.queries(), batch)
+	}
 	if err != nil {
 		return plan(nil), err
 	}

@@ -222,7 +222,7 @@ func (w *Writes) Settlements(began time.Time) []queue.Settlement {
 			Reissued: w.rules.Lost[o.Row] == Reissued,
 		}
 		switch loss := w.rules.Lost[o.Row]; {
-		case loss == Uncommitted || loss == Behind:
+		case loss == Uncommitted || loss == Behind || loss == Stale:
 			s = queue.Settlement{Outcome: o, Undone: true}
 		case o.Result.Kind == dispatch.Retry:
 			s.RetryAt = dueAt[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}]
