@@ -37,8 +37,8 @@ type Definition[T any] struct {
 // lift produces.
 //
 // The name eventType must be unique in the outbox, across all aggregate types and services. So
-// write "OrderCancelled" instead of "Cancelled". An event of that name and of another aggregate type
-// fails with [ErrDecode], unless package inbox has received it.
+// write "OrderCancelled" instead of "Cancelled". An event of that name and of another aggregate
+// type fails with [ErrDecode], unless package inbox has received it.
 //
 // Define panics if a name is empty or invalid, or if the lifts do not form a chain of consecutive
 // versions that ends in T.

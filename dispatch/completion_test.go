@@ -106,7 +106,8 @@ func TestCompletionOf(t *testing.T) {
 	}
 }
 
-// The settler would otherwise wait in vain for the receipt of an event that a middleware has dropped.
+// The settler would otherwise wait in vain for the receipt of an event that a middleware has
+// dropped.
 func TestOnlyMiddlewareOverrulesATransactionalHandler(t *testing.T) {
 	t.Parallel()
 	ignoreError := func(next dispatch.Handler) dispatch.Handler {

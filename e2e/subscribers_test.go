@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/audit"
@@ -391,7 +392,7 @@ func TestEventsThatAlwaysFail(t *testing.T) {
 }
 
 // An event commits after a later event of its aggregate was delivered, and then fails. The later
-// event is not redelivered.
+// event is not redelivered. Only above READ COMMITTED does such an event keep its id.
 func TestLateCommitRepeatsNothing(t *testing.T) { inBothGroups(t, testLateCommitRepeatsNothing) }
 
 func testLateCommitRepeatsNothing(t *testing.T, group string) {
@@ -409,7 +410,7 @@ func testLateCommitRepeatsNothing(t *testing.T, group string) {
 		}))
 		w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 	})
-	late, err := db.Pool.Begin(t.Context())
+	late, err := db.Pool.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
 	if err != nil {
 		t.Fatal(err)
 	}

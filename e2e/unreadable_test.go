@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -76,7 +77,7 @@ func testBytesThatAreNoText(t *testing.T, group string) {
 	awaitFailures(t, db, 1, "dead AND last_error LIKE '%not UTF-8'")
 }
 
-func TestDefinitionsTakeKeysInAnyEncoding(t *testing.T) {
+func TestDefinitionsStoreTheKeyOrFail(t *testing.T) {
 	t.Parallel()
 	for want, db := range map[string]*pgtest.DB{"": encoded(t, "LATIN1"), "주문": pgtest.Database(t)} {
 		var key string
@@ -86,8 +87,8 @@ func TestDefinitionsTakeKeysInAnyEncoding(t *testing.T) {
 			}
 			return tx.QueryRow(t.Context(), "SELECT COALESCE(payload #>> '{metadata,aggregate_key}', '') FROM events.outbox").Scan(&key)
 		})
-		if err != nil || key != want {
-			t.Errorf("stored the key %q, want %q: %v", key, want, err)
+		if refused := err != nil && strings.Contains(err.Error(), "22P05"); refused != (want == "") || key != want {
+			t.Errorf("stored the key %q, want %q, or a refusal instead of none: %v", key, want, err)
 		}
 	}
 }

@@ -122,7 +122,8 @@ func (p *Poller) register(ctx context.Context, ownership *partitionlock.Ownershi
 // same session. Any other error ends the session.
 //
 // first is true for the first call on a session. The database may have failed over since the
-// previous session, so that call verifies the events in memory, and makes their lanes wait for them.
+// previous session, so that call verifies the events in memory, and makes their lanes wait for
+// them.
 func (p *Poller) runTerm(
 	ctx, statementCtx context.Context,
 	ownership *partitionlock.Ownership,

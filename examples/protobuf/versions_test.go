@@ -137,8 +137,8 @@ func TestSubscriberWithoutTheCodec(t *testing.T) {
 	})
 }
 
-// receiveTyped returns the data that an [outbox.Typed] handler gets for m as version 1, which is the
-// only one that it reads.
+// receiveTyped returns the data that an [outbox.Typed] handler gets for m as version 1, which is
+// the only one that it reads.
 func receiveTyped[T any](t *testing.T, m outbox.Message) (got T, err error) {
 	h := outbox.Typed(func(_ context.Context, _ *outbox.Event, data T) error {
 		got = data

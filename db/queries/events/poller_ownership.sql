@@ -48,7 +48,8 @@ SELECT
 
 -- name: DescribeHold :one
 -- Returns what a worker needs after TryHold has made it the owner. subscriber_keys has the second
--- keys of the locks that HoldSubscribers would take. pgsession.Server explains the server's columns.
+-- keys of the locks that HoldSubscribers would take. pgsession.Server explains the server's
+-- columns.
 SELECT
     pg_backend_pid() AS pid,
     pg_postmaster_start_time()::timestamptz AS server_started,

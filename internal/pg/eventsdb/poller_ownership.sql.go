@@ -80,7 +80,8 @@ type DescribeHoldRow struct {
 }
 
 // Returns what a worker needs after TryHold has made it the owner. subscriber_keys has the second
-// keys of the locks that HoldSubscribers would take. pgsession.Server explains the server's columns.
+// keys of the locks that HoldSubscribers would take. pgsession.Server explains the server's
+// columns.
 func (q *Queries) DescribeHold(ctx context.Context, subscribers []string) (DescribeHoldRow, error) {
 	row := q.db.QueryRow(ctx, DescribeHold, subscribers)
 	var i DescribeHoldRow

@@ -32,8 +32,8 @@ const (
 )
 
 // CheckIsolation fails if a transactional handler's connections are stricter than READ COMMITTED.
-// main is the worker's pool. A handler whose level cannot be read is left to its calls, which report
-// the cause.
+// main is the worker's pool. A handler whose level cannot be read is left to its calls, which
+// report the cause.
 func (s *Subscribers) CheckIsolation(ctx context.Context, main pgsession.Pool) error {
 	probed := make(map[database]bool)
 	for _, a := range s.all() {

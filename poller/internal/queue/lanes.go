@@ -341,8 +341,9 @@ func (ls *Lanes) Discard() {
 }
 
 // AwaitInFlight makes each lane defer its new events until those in flight are settled, and then
-// reload from there. Call it on a new session, after [Lanes.Discard]. The database may have lost the
-// transactions that have handled those events, and no later event may take effect before they do.
+// reload from there. Call it on a new session, after [Lanes.Discard]. The database may have lost
+// the transactions that have handled those events, and no later event may take effect before they
+// do.
 func (ls *Lanes) AwaitInFlight() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
