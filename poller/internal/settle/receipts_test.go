@@ -116,7 +116,7 @@ func TestRetryFromAnEarlierServerIsNotStored(t *testing.T) {
 				batch[i].Row.Origin = &origin
 				batch[i].Result = &dispatch.Outcome{Kind: dispatch.Retry, Error: "failed"}
 			}
-			expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1 undone", "2 undone", "3")
+			expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1 undone", "2 undone", "3 scheduled")
 			expect.Items(t, "failures", f.failures(), "3 waits after 1: failed")
 		})
 	})
