@@ -161,7 +161,8 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 
 // LookupPublicID returns the public id of an event: the id that its receivers see. It also works in
 // the transaction that published the event, which then fails rather than change the id: see
-// [Publish]. For an unknown id, errors.Is(err, pgx.ErrNoRows) is true.
+// [Publish]. Rolling back to an earlier savepoint undoes that protection. For an unknown id,
+// errors.Is(err, pgx.ErrNoRows) is true.
 //
 // The database role needs SELECT on events.outbox_meta, which [Publish] does not require.
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {

@@ -59,7 +59,7 @@ func checkReaderPlans(t *testing.T, s *planChecker) {
 				OwedIds: ids(19_991, 20), Subscribers: slices.Repeat(names, 20), OldCounts: make([]int32, 20), NewCounts: make([]int32, 20),
 				DelaysUs: slices.Repeat([]int64{-2, 0}, 10), Errors: slices.Repeat(names, 20),
 			}))
-		}, nil, 800},
+		}, []string{"outbox_receipt_pkey"}, 800},
 	}
 	replanned := []planCase{ // see ForgetPlans
 		{"ExpandOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/internal/lib/sanitise"
 	"github.com/outbox/outbox/internal/publish"
 	"github.com/outbox/outbox/sink/cloudevent"
 )
@@ -51,8 +52,10 @@ WITH signed AS (
     ORDER BY m.position
     RETURNING 1
 )
-SELECT CASE WHEN n = (SELECT count(*) FROM new) THEN n::text ELSE 'a trigger on events.outbox skips rows' END::bigint
+SELECT CASE WHEN n = (SELECT count(*) FROM new) THEN n::text ELSE '` + skipsRows + `' END::bigint
 FROM (SELECT count(*) AS n FROM inserted) AS stored`
+
+const skipsRows = "a trigger on events.outbox skips rows"
 
 const receiverPrivileges = "the publisher's privileges, and SELECT and INSERT ON events.outbox_received"
 
@@ -133,6 +136,9 @@ func insertRows(ctx context.Context, query publish.Query, statement string, rows
 		eventTypes.String(), payloads.String(), occurredAts.String(),
 		"{"+strings.Join(fingerprints, ",")+"}", "{"+strings.Join(positions, ",")+"}")
 	if err := query(ctx, statement, args...).Scan(&stored); err != nil {
+		if strings.Contains(err.Error(), skipsRows) { // Explain would take it for a payload's value.
+			return 0, sanitise.Redacted("receive: "+skipsRows, err)
+		}
 		return 0, publish.Explain("receive", receiverPrivileges, err)
 	}
 	return stored, nil

@@ -148,8 +148,8 @@ func TestDocumentedTracer(t *testing.T) {
 		awaitRows(t, db, "events.outbox WHERE published_at IS NOT NULL", 1, "the worker delivers the event")
 	})
 
-	want := []string{"BEGIN", "events.outbox_complete", "SELECT 42", "commit"}
+	want := []string{"transaction_isolation", "BEGIN", "events.outbox_complete", "SELECT 42", "commit"}
 	if !slices.EqualFunc(traced, want, strings.Contains) {
-		t.Errorf("got the statements %q, want only the handler's transaction, with %q", traced, want)
+		t.Errorf("got the statements %q, want only the start's check and the handler's transaction, with %q", traced, want)
 	}
 }

@@ -7,6 +7,7 @@ import "errors"
 const (
 	ProtocolViolation            = "08P01"
 	FeatureNotSupported          = "0A000"
+	SequenceExhausted            = "2200H"
 	DivisionByZero               = "22012"
 	CharacterNotInRepertoire     = "22021"
 	InvalidParameterValue        = "22023"

@@ -21,7 +21,7 @@ var quotedBytes = regexp.MustCompile(`( 0x[0-9a-f]{2})+`)
 // print. The message of a RAISE is its author's, and stays.
 func WithoutValues(err error) error {
 	state := SQLState(err)
-	if !strings.HasPrefix(state, "22") || routine(err) == "exec_stmt_raise" {
+	if !strings.HasPrefix(state, "22") || state == SequenceExhausted || routine(err) == "exec_stmt_raise" {
 		return err
 	}
 	if state == UntranslatableCharacter || state == CharacterNotInRepertoire {
