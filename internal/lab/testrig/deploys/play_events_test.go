@@ -7,14 +7,15 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// insert publishes the event of a step, and leaves the transaction open.
+// insert publishes the event of a step, and leaves the transaction open. At REPEATABLE READ, an
+// overtaken event keeps its lower id, which is the harder case for a deploy.
 func (p *player) insert(s step) (pgx.Tx, *event, error) {
 	e := &event{eventType: eventType(s.arg(0)), aggregate: s.arg(1), rejected: s.verb == reject}
 	e.defect = defect{rejects: e.rejected}
 	if s.verb == fail || s.verb == delay {
 		e.defect = defect{fails: true, only: s.arg(2), delays: s.verb == delay}
 	}
-	tx, err := p.db.Pool.Begin(p.ctx)
+	tx, err := p.db.Pool.BeginTx(p.ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
 	if err != nil {
 		return nil, nil, err
 	}
