@@ -97,7 +97,7 @@ func TestCountDoesNotReadDeadRows(t *testing.T) {
 		counts{"total": "1 undelivered, 1 pending, 2,000 dead"}.check(t, c)
 
 		var read int
-		err = tx.QueryRow(t.Context(), "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'outbox'").Scan(&read)
+		err = tx.QueryRow(t.Context(), "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relid = 'events.outbox'::regclass").Scan(&read)
 		noError(t, "read the statistics", err)
 		if read >= dead {
 			t.Errorf("purpose %d: read %d rows, want fewer than %d", purpose, read, dead)

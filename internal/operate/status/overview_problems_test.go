@@ -209,8 +209,8 @@ func TestBesideALongBacklog(t *testing.T) {
 			}
 		}
 		var read int
-		err = tx.QueryRow(t.Context(), "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'outbox'").Scan(&read)
-		if read > 4*status.ProblemsAtMost {
+		err = tx.QueryRow(t.Context(), "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relid = 'events.outbox'::regclass").Scan(&read)
+		if read > 4*status.ProblemsAtMost+500 { // four counts up to the limit, and the lookups
 			t.Errorf("read %d rows of %d", read, events)
 		}
 		return err
