@@ -39,7 +39,8 @@ func TestLostCommitsChaos(t *testing.T) {
 }
 
 func loseCommitsUnderLoad(t *testing.T, o outage, random *rand.Rand) {
-	const backlog, later = 1500, 100
+	const backlog = 1500
+	const later = 100
 	const publish = "SELECT events.publish('account', n % $2::int, 'Paid', '{}') FROM generate_series(1, $1::int) n"
 	accounts := 1 + random.IntN(40)
 	address := fmt.Sprintf("host=%s user=postgres dbname=postgres", o.host)

@@ -169,16 +169,22 @@ func TestEventsThatKeepTheirIDs(t *testing.T) {
 	// The transaction gives event 1 to account 1. Meanwhile, another one commits.
 	cases := map[string]struct{ before, own, meanwhile string }{
 		"another aggregate": {"", publishSQL(1, 1), publishSQL(2, 2)},
-		"another aggregate type": {"", publishSQL(1, 1),
-			"SELECT events.publish('user', events.aggregate_id('account', 1), 'Changed', '2')"},
+		"another aggregate type": {
+			"", publishSQL(1, 1),
+			"SELECT events.publish('user', events.aggregate_id('account', 1), 'Changed', '2')",
+		},
 		"its own savepoints": {"", publishSQL(1, 1) + "; SAVEPOINT s; " + publishSQL(1, 2) + "; RELEASE s", publishSQL(2, 2)},
 		"a rollback":         {"", publishSQL(1, 1), "BEGIN; " + publishSQL(1, 2) + "; ROLLBACK"},
-		"a scheduled event": {"SELECT events.schedule(NULL, now(), 'account', 1, 'Changed', '2')", publishSQL(1, 1),
-			"SELECT events.outbox_move_due()"},
+		"a scheduled event": {
+			"SELECT events.schedule(NULL, now(), 'account', 1, 'Changed', '2')", publishSQL(1, 1),
+			"SELECT events.outbox_move_due()",
+		},
 		"an id above the sequence": {strings.Replace(restore, "VALUES (1,", "VALUES (50,", 1), publishSQL(1, 1), publishSQL(2, 2)},
 		"a restored event":         {"SELECT nextval('events.outbox_id_seq')", restore, publishSQL(1, 2)},
-		"a restored event between new ones": {"SELECT nextval('events.outbox_id_seq')",
-			publishSQL(1, 3) + "; " + restore + "; " + publishSQL(1, 4), publishSQL(1, 2)},
+		"a restored event between new ones": {
+			"SELECT nextval('events.outbox_id_seq')",
+			publishSQL(1, 3) + "; " + restore + "; " + publishSQL(1, 4), publishSQL(1, 2),
+		},
 	}
 	db := pgtest.Database(t)
 	for name, c := range cases {
@@ -344,7 +350,9 @@ func TestCommitWaitsForItsTurn(t *testing.T) {
 // ones of its account.
 func TestRandomTransactionsKeepTheOrder(t *testing.T) {
 	t.Parallel()
-	const accounts, writers, transactions = 3, 6, 40
+	const accounts = 3
+	const writers = 6
+	const transactions = 40
 	db := pgtest.Database(t)
 	db.Exec(t, "ALTER FUNCTION events.outbox_take_turn SET lock_timeout = 0") // for a busy machine
 	db.Exec(t, fmt.Sprintf("CREATE TABLE accounts AS SELECT id, '{}'::int[] AS history FROM generate_series(0, %d) id", accounts-1))
