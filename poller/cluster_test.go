@@ -75,6 +75,7 @@ func (c *cluster) openSession(s *simulation) {
 	s.loop.held = &heldPartitions{shared: true, rebalanceAt: time.Now().Add(time.Hour)}
 	s.loop.replica = s
 	s.restartLoop()
+	s.loop.memory.AwaitInFlight()
 }
 
 func (c *cluster) rebalance(s *simulation) {

@@ -56,6 +56,75 @@ func TestLoopSurvivesFailovers(t *testing.T) {
 	})
 }
 
+// The database can lose the marks of events that have left the memory. Their aggregate may still
+// have a later event in flight, whose settlement must not let the lane resume ahead of them.
+func TestLaneResumesAtItsFirstLostEvent(t *testing.T) {
+	t.Parallel()
+	inBothGroups(t, func(t *testing.T, inGroup func(*Config)) {
+		rapid.Check(t, func(t *rapid.T) { resumeAfterLostMarks(t, smallPagesIn(inGroup)) })
+	})
+}
+
+func resumeAfterLostMarks(t *rapid.T, cfg Config) {
+	const events = 40
+	db := &modelDB{blockOnFailure: true, now: 1}
+	loop := newTestLoop(t, db, cfg)
+	inFlight := rapid.Int64Range(2, events-1).Draw(t, "in flight")
+	firstLost := rapid.Int64Range(1, inFlight).Draw(t, "first lost")
+	othersFrom := rapid.Int64Range(1, firstLost).Draw(t, "other aggregates from")
+	for id := int64(1); id <= events; id++ {
+		key := aggregateKey(0)
+		if othersFrom <= id && id < firstLost {
+			key = aggregateKey(int(id))
+		}
+		tx := db.begin(key)
+		db.insertNext(tx, 1)
+		db.commit(tx)
+		if id < inFlight {
+			db.markDelivered(id)
+		}
+	}
+	runTasks := func(limit int) {
+		for range limit {
+			task, r, _ := loop.choose()
+			if err := loop.runTask(t.Context(), task, r); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	runTasks(events)
+	row := lanesOf(loop).Next()
+
+	for _, r := range db.records[othersFrom-1:] {
+		r.published = false
+		r.bits = 0
+	}
+	loop.memory.Discard()
+	loop.memory.AwaitInFlight()
+	loop.fetchLoop = loop.poller.newFetchLoop(loop.term)
+	runTasks(rapid.IntRange(0, 10).Draw(t, "tasks before the settlement"))
+	kind := rapid.SampledFrom([]dispatch.Kind{dispatch.Delivered, dispatch.Retry}).Draw(t, "outcome")
+	outcome := queue.Outcome{Row: row, Result: &dispatch.Outcome{Kind: kind}}
+	lanesOf(loop).End(outcome, nil)
+	loop.applySettlements([]queue.Settlement{{Outcome: outcome, Undone: true}})
+
+	for range 10 * events {
+		runTasks(1)
+		for r := lanesOf(loop).Next(); r != nil; r = lanesOf(loop).Next() {
+			if r.Aggregate == row.Aggregate {
+				if r.ID != firstLost {
+					t.Fatalf("the aggregate resumes at event %d, want %d", r.ID, firstLost)
+				}
+				return
+			}
+			done := queue.Outcome{Row: r, Result: &dispatch.Outcome{Kind: dispatch.Delivered}}
+			lanesOf(loop).End(done, nil)
+			loop.applySettlements(db.settle([]queue.Outcome{done}))
+		}
+	}
+	t.Fatalf("the aggregate does not resume, want event %d", firstLost)
+}
+
 func cloneAll[T any](list []*T) (copied []*T) {
 	for _, one := range list {
 		copied = append(copied, new(*one))
@@ -72,6 +141,7 @@ func (s *simulation) reconnect() {
 		s.retireWorker()
 		s.loop.poller.resetMemory()
 	}
+	s.loop.poller.memory().AwaitInFlight()
 	s.loop.fetchLoop = s.loop.poller.newFetchLoop(s.loop.term)
 	s.captureOutcomes()
 }

@@ -181,6 +181,11 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 	if len(lanes) == 0 { // A failure has just blocked the waiting lane.
 		return nil
 	}
+	for i, lane := range lanes {
+		if at := r.cursor.Position(); lane.CarriedOver && lane.From > at {
+			lanes[i].From = at + 1
+		}
+	}
 	bytes = max(1, bytes/len(lanes))
 	perLane = r.rowsThatFit(perLane, bytes)
 	results, err := l.source.Reload(ctx, r.Subscriber, lanes, r.cursor.SafeWatermark(), perLane, bytes)

@@ -253,6 +253,7 @@ func (s *simulation) step() {
 		case n >= 6:
 			s.Log("lose ownership")
 			s.restartLoop()
+			s.loop.memory.AwaitInFlight()
 		}
 	default:
 		s.externalAction()

@@ -11,6 +11,7 @@ type reloadState struct {
 	needsReload bool // whether the lane is in the [reloadSet]
 	live        bool // whether the lane has received an event, and the latest was not a replay
 	urgent      bool // see [Lanes.Hurry]
+	carriedOver bool // see [Reload.CarriedOver]
 }
 
 func newReloadState(key Aggregate) reloadState {
@@ -112,8 +113,9 @@ func (rs *reloadSet) take(n int, onlyUrgent bool) (list []Reload) {
 			if len(list) == 0 && !onlyUrgent {
 				rs.turn = (i + 1) % len(subsets)
 			}
-			list = append(list, Reload{Key: l.key, From: l.deferred.first, to: l.deferred.last, Urgent: l.urgent})
+			list = append(list, Reload{Key: l.key, From: l.deferred.first, to: l.deferred.last, Urgent: l.urgent, CarriedOver: l.carriedOver})
 			l.deferred = idRange{}
+			l.carriedOver = false
 			rs.set(l, false)
 		}
 	}
@@ -126,4 +128,7 @@ type Reload struct {
 	Key      Aggregate
 	From, to int64
 	Urgent   bool // see [Lanes.Hurry]
+	// CarriedOver is true if From can stem from an earlier session. The database may since have
+	// lost the deliveries of events before From, so the reload must include all unread ids.
+	CarriedOver bool
 }

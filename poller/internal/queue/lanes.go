@@ -341,9 +341,8 @@ func (ls *Lanes) Discard() {
 }
 
 // AwaitInFlight makes each lane defer its new events until those in flight are settled, and then
-// reload from there. Call it on a new session, after [Lanes.Discard]. The database may have lost
-// the transactions that have handled those events, and no later event may take effect before they
-// do.
+// reload. Call it on a new session, after [Lanes.Discard]. The database may have lost the
+// transactions that have handled those events, and no later event may take effect before they do.
 func (ls *Lanes) AwaitInFlight() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -351,7 +350,7 @@ func (ls *Lanes) AwaitInFlight() {
 		if r.skipped() {
 			continue
 		}
-		r.reloadAfterSettle = true
+		r.carriedOver = true
 		if !r.awaited {
 			r.awaited = true
 			r.lane = ls.laneFor(r.Aggregate) // The former lane is deleted if it became idle.
@@ -533,8 +532,10 @@ func (ls *Lanes) settle(s *Settlement) {
 	// A write has no effect if another worker settled the event, or if an earlier write succeeded
 	// but its response was lost. Only the database knows the event's state then, so reload it.
 	stateUnknown := !s.Applied && !r.skipped()
-	if stateUnknown || r.reloadAfterSettle {
-		ls.deferEvent(ls.laneFor(r.Aggregate), r.ID)
+	if stateUnknown || r.reloadAfterSettle || r.carriedOver {
+		l := ls.laneFor(r.Aggregate)
+		l.carriedOver = l.carriedOver || r.carriedOver
+		ls.deferEvent(l, r.ID)
 	}
 }
 

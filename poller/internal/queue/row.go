@@ -105,7 +105,9 @@ type Row struct {
 	countsAsUnsettled bool
 	// awaited is true if the lane defers its new events until this row is settled.
 	awaited bool
-	// reloadAfterSettle is true if the event may be due again although its outcome is committed.
+	// carriedOver is true if the event was fetched on an earlier session: see [Lanes.AwaitInFlight].
+	carriedOver bool
+	// reloadAfterSettle is true if the event became due again while it was in flight.
 	reloadAfterSettle bool
 }
 

@@ -3,10 +3,11 @@ package readplan
 // Task is a kind of work that the fetch loop does.
 type Task int
 
-// The tasks that take turns.
+// The tasks that take turns. A new loop fetches first, because that moves its cursor past the
+// delivered events, which a reload would otherwise have to scan.
 const (
-	Reloading       Task = iota // refill the in-memory queues of single aggregates
-	Fetching                    // read new events
+	Fetching        Task = iota // read new events
+	Reloading                   // refill the in-memory queues of single aggregates
 	ScanningRetries             // find due retries
 	Preparing                   // advance a replay or a backfill
 	Sweeping                    // search for events that fetches have missed
