@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/outbox/outbox/poller/internal/partition"
 )
 
 // Audit checks the invariants of the lanes, and returns the first violation. It exists for
@@ -80,6 +82,11 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 			return fmt.Errorf("a lane's reload request is wrong: %+v", l)
 		case len(l.queue) == 0 && !l.deferred.nonEmpty && free && l.awaited == 0:
 			return fmt.Errorf("an idle lane was not deleted: %+v", l)
+		}
+	}
+	for key, from := range ls.blocked {
+		if !ls.partitions.Has(partition.Of(key.ID)) {
+			return fmt.Errorf("event %d is noted as blocked in another worker's partition", from)
 		}
 	}
 	reloads := maps.Clone(ls.reloads.live)

@@ -356,6 +356,7 @@ func (ls *Lanes) AwaitInFlight() {
 			r.lane = ls.laneFor(r.Aggregate) // The former lane is deleted if it became idle.
 			r.lane.awaited++
 		}
+		r.lane.carriedOver = true // The event may be requeued and deferred, and never be settled.
 	}
 }
 
@@ -548,6 +549,8 @@ func (ls *Lanes) release(l *lane, s *Settlement) {
 	case s.Result.Kind != dispatch.Retry:
 		// The event is finished. Reload the events that it was blocking.
 		l.deferred.addAfter(s.Row.ID, math.MaxInt64)
+	case !ls.partitions.Has(l.partition):
+		// The partition's next holder reads it from the start, also if that is this worker.
 	case !l.deferred.startsAtOrBefore(s.Row.ID):
 		// The committed retry blocks all deferred events, so a reload would be useless.
 		l.deferred = idRange{}
