@@ -63,6 +63,7 @@ func TestEventThatRestartsTheServer(t *testing.T) {
 	r := s.start(outbox.WithMaxAttempts(1))
 	s.pay(1)
 	awaitLog(t, r.running, "event_dead")
+	s.db.Pool.Reset() // pgxpool checks a connection only after a second without use
 }
 
 // These failures look like a lost connection or an outage, but are the event's.

@@ -64,30 +64,36 @@ func TestPublishIsASpan(t *testing.T) {
 		}
 		return ids[0], nil
 	}
-	m := newMessage("Placed")
-	for name, publish := range map[string]func(context.Context) (int64, error){
-		"Publish": func(ctx context.Context) (id int64, err error) {
+	for name, publish := range map[string]func(context.Context, outbox.Message) (int64, error){
+		"Publish": func(ctx context.Context, m outbox.Message) (id int64, err error) {
 			err = pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) (err error) {
 				id, err = outbox.Publish(ctx, tx, m)
 				return err
 			})
 			return id, err
 		},
-		"PublishSQL": func(ctx context.Context) (int64, error) {
+		"PublishSQL": func(ctx context.Context, m outbox.Message) (int64, error) {
 			return inSQLTx(ctx, lib, func(tx *sql.Tx) (int64, error) { return outbox.PublishSQL(ctx, tx, m) })
 		},
-		"PublishBatch": func(ctx context.Context) (int64, error) { return first(publishAll(ctx, db.Pool, m, m)) },
-		"PublishBatchSQL": func(ctx context.Context) (int64, error) {
+		"PublishBatch": func(ctx context.Context, m outbox.Message) (int64, error) {
+			return first(publishAll(ctx, db.Pool, m, m))
+		},
+		"PublishBatchSQL": func(ctx context.Context, m outbox.Message) (int64, error) {
 			return inSQLTx(ctx, lib, func(tx *sql.Tx) (int64, error) { return first(outbox.PublishBatchSQL(ctx, tx, []outbox.Message{m, m})) })
 		},
-		"PublishWithoutTransaction":    func(ctx context.Context) (int64, error) { return outbox.PublishWithoutTransaction(ctx, db.Pool, m) },
-		"PublishSQLWithoutTransaction": func(ctx context.Context) (int64, error) { return outbox.PublishSQLWithoutTransaction(ctx, lib, m) },
+		"PublishWithoutTransaction": func(ctx context.Context, m outbox.Message) (int64, error) {
+			return outbox.PublishWithoutTransaction(ctx, db.Pool, m)
+		},
+		"PublishSQLWithoutTransaction": func(ctx context.Context, m outbox.Message) (int64, error) {
+			return outbox.PublishSQLWithoutTransaction(ctx, lib, m)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			provider, recorder := recording(t)
 			ctx, request := provider.Tracer("service").Start(t.Context(), "request")
-			id, err := publish(ctx)
+			// Each has its own aggregate, because an overtaken event loses its id.
+			id, err := publish(ctx, newMessage("Placed"))
 			if err != nil {
 				t.Fatal(err)
 			}
