@@ -151,6 +151,9 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	case schema.KindTable:
 		return r.createTable(ctx, d)
 	case schema.KindLogging:
+		if want.Definition == "off" { // these tables are small
+			return r.run(ctx, "ALTER TABLE events."+want.Relation+" SET UNLOGGED")
+		}
 		return manualRepairError("ALTER TABLE events." + want.Relation + " SET LOGGED, which rewrites the table while publishers wait")
 	case schema.KindIdentity:
 		// The publication's consumers depend on this setting, so the operator must decide.

@@ -96,6 +96,12 @@ func TestRepair(t *testing.T) {
 		"a constraint that was not validated": {
 			change: table + "DROP CONSTRAINT outbox_retry_nonneg, ADD CONSTRAINT outbox_retry_nonneg CHECK (retry_count >= 0) NOT VALID", want: "check outbox_retry_nonneg",
 		},
+		"unlogged tables that are gone": {
+			change: "DROP TABLE events.outbox_committing, events.outbox_moved", other: true, want: "table events.outbox_committing, which was missing",
+		},
+		"an unlogged table that is logged": {
+			change: "ALTER TABLE events.outbox_committing SET LOGGED", want: "write-ahead log of table events.outbox_committing, which was on",
+		},
 		"deliveries without a table": {change: "DROP TABLE events.outbox_delivery", want: "table events.outbox_delivery, which was missing"},
 		"a view that is gone":        {change: "DROP FUNCTION events.outbox_failed CASCADE", want: "view events.outbox_failures, which was missing"},
 		"settings that are gone":     {change: table + "RESET (autovacuum_vacuum_threshold), ALTER published_at SET STATISTICS -1", want: "statistics target of column published_at of events.outbox, which was missing"},

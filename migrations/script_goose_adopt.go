@@ -132,7 +132,7 @@ BEGIN
     END IF;
 END
 $$;
-DROP TABLE events.outbox_meta;
+DROP TABLE events.outbox_meta, events.outbox_committing, events.outbox_moved;
 %s`
 
 // undoAdoption returns statements that drop all objects except an adopted table. The steps supply
@@ -147,7 +147,8 @@ func undoAdoption(steps []source, expected schema.List) string {
 		}
 	}
 	var tables []string
-	later := map[string]bool{"outbox": true, "outbox_meta": true}
+	// Publishers use these tables, and would wait for them while they hold events.outbox.
+	later := map[string]bool{"outbox": true, "outbox_meta": true, "outbox_committing": true, "outbox_moved": true}
 	for _, o := range expected.Objects { // A table's foreign keys precede it.
 		switch {
 		case o.Kind == schema.KindFunction && strings.Contains(o.Definition, "\n RETURNS trigger"):

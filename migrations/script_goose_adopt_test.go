@@ -131,6 +131,28 @@ func TestGooseScriptsUndoEachOther(t *testing.T) {
 	}
 }
 
+// While a rollback waits for a publisher, it must hold no lock that the publisher's triggers need.
+func TestGooseRollbackLetsAPublisherFinish(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{"one file": adoptScript(t), "steps": migrations.StepwiseGoose()} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := specified(t)
+			expect.NoError(t, withGoose(t, db.URL, script, "up"))
+			publisher := db.Connect(t)
+			_, err := publisher.Exec(t.Context(), "BEGIN; LOCK TABLE events.outbox IN ROW EXCLUSIVE MODE")
+			expect.NoError(t, err)
+			patient := strings.ReplaceAll(script, "'300ms'", "'1min'")
+			result := make(chan error, 1)
+			go func() { result <- withGoose(t, db.URL, patient, "down") }()
+			eventually(t, db, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')")
+			_, err = publisher.Exec(t.Context(), "SET LOCAL lock_timeout = '1ms';"+insert+"; COMMIT")
+			expect.NoError(t, err)
+			expect.NoError(t, <-result)
+		})
+	}
+}
+
 func TestGooseScriptRefuses(t *testing.T) {
 	t.Parallel()
 	db := specified(t)

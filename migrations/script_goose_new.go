@@ -47,7 +47,7 @@ LOCK TABLE events.outbox, events.outbox_owed, events.outbox_scheduled IN ACCESS 
 `
 
 // internalTable matches a statement about an internal table, up to its semicolon outside a comment.
-var internalTable = regexp.MustCompile(`(?m)^(?:CREATE|ALTER) TABLE events\.outbox_(?:--.*\n|[^;])*;.*\n`)
+var internalTable = regexp.MustCompile(`(?m)^(?:CREATE|CREATE UNLOGGED|ALTER) TABLE events\.outbox_(?:--.*\n|[^;])*;.*\n`)
 
 // gooseNewScript returns the files of db/schema as one goose migration, without those for adoption.
 func gooseNewScript(steps []source) (string, error) {

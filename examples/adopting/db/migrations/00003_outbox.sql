@@ -3190,13 +3190,11 @@ DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, a
 DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, aggregate_type text, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text);
 DROP TABLE
     events.outbox_action,
-    events.outbox_committing,
     events.outbox_deleted,
     events.outbox_discarded,
     events.outbox_group,
     events.outbox_mark,
     events.outbox_minute,
-    events.outbox_moved,
     events.outbox_period,
     events.outbox_receipt,
     events.outbox_received,
@@ -3226,7 +3224,7 @@ BEGIN
     END IF;
 END
 $$;
-DROP TABLE events.outbox_meta;
+DROP TABLE events.outbox_meta, events.outbox_committing, events.outbox_moved;
 DROP FUNCTION IF EXISTS events.outbox_announce_retry();
 DROP FUNCTION IF EXISTS events.outbox_check_owed();
 DROP FUNCTION IF EXISTS events.outbox_clear_marks();
