@@ -317,7 +317,7 @@ func sinkCodecs(t *testing.T, c cluster, name string) {
 		for i, e := range events {
 			e.OccurredAt = time.Now().Add(-time.Duration((i+3)%7) * 1000 * time.Hour).Truncate(time.Millisecond)
 		}
-		sendAsWorker(t, open(t, c.url(topic)+"?compression="+codec), events)
+		sendAsWorker(t, open(t, c.url(topic)+"?timestamp=occurred&compression="+codec), events)
 		checkArrived(t, c.read(t, topic), len(events))
 
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.Address()), kgo.ConsumeTopics(topic))
