@@ -9,7 +9,6 @@ STRESS    ?= 30s
 FUZZ      ?= 3s
 
 # The versions that docs/limits.md lists, apart from those of .ci/run.
-NEWEST_GO ?= go1.27.3
 NEWEST_PG ?= 18
 KAFKA     ?= 4.4.0
 SERVERS   ?= kafka=3.9.1 \
@@ -22,7 +21,6 @@ include Makefile
 SCHEMA   = ./db/... ./migrations
 COMMANDS = ./cmd/... ./admin ./internal/operate/... ./console/...
 SINKS    = ./sink/... ./inbox
-LIBRARIES = $(shell bash -c '. tools/modules.sh && libraries')
 # These packages start no goroutines of the product, or are test tools.
 SEQUENTIAL = $(SCHEMA) ./admin ./audit ./catalogue ./console/browsertest ./examples/adopting \
 	./internal/operate/actions ./internal/operate/inspect ./internal/operate/status \
@@ -44,9 +42,8 @@ full/race:
 	CGO_ENABLED=1 RAPID_CHECKS=20 $(REPORT) -tier default,race -except '$(CONCURRENT) $(SEQUENTIAL)' $(GO_TEST) $(RACE)
 
 full/versions:
-	$(MAKE) --file .ci/full.mk --keep-going versions/platform versions/oldest versions/newest versions/unsupported
+	$(MAKE) --file .ci/full.mk --keep-going versions/platform versions/unsupported
 
-versions/platform: export GOTOOLCHAIN = $(NEWEST_GO)
 versions/platform: export OUTBOX_PG_VERSION = $(NEWEST_PG)
 versions/platform: FOR = 2s
 versions/platform: demo versions/commands versions/rest lint test/compat
@@ -57,15 +54,6 @@ versions/commands:
 
 versions/rest:
 	$(REPORT) -tier default,slow -except '$(COMMANDS)' $(GO_TEST)
-
-# The newest dependencies may need the newest Go.
-versions/newest: export GOTOOLCHAIN = $(NEWEST_GO)
-versions/newest: CORE += ./e2e/testdata/newpool
-versions/oldest versions/newest:
-	tools/test-dependencies.sh $(@F) . $(CORE) ./internal/lib/... ./internal/pg/... ./sink/message $(filter-out --,$(GO_TEST))
-	for folder in $(LIBRARIES) ./tracing/sdktest; do \
-		tools/test-dependencies.sh $(@F) $$folder ./... $(filter-out --,$(GO_TEST)) || exit 1; \
-	done
 
 versions/unsupported:
 	$(REPORT) -tier versions $(GO_TEST)
@@ -123,13 +111,10 @@ full/peers:
 full/install:
 	$(REPORT) -tier install $(GO_TEST)
 	tools/check-modules.sh
-	GOTOOLCHAIN=$(NEWEST_GO) tools/check-modules.sh
 	tools/check-release.sh
-	GOTOOLCHAIN=$(NEWEST_GO) tools/check-release.sh
 
 full/platforms:
 	tools/build-platforms.sh
 
-# Go 1.26 can report the end of the time as a failure: "context deadline exceeded".
 full/fuzz:
-	GOTOOLCHAIN=$(NEWEST_GO) tools/fuzz.sh $(FUZZ)
+	tools/fuzz.sh $(FUZZ)

@@ -1,9 +1,9 @@
 version: 2
 updates:
-  # Only the program follows new versions: see "Modules" in CONTRIBUTING.md. Dependabot runs
-  # `go mod tidy`, which pins our own modules, so run `make tidy` on its pull requests.
+  # Dependabot runs `go mod tidy`, which pins our own modules, so run `make tidy` on its pull
+  # requests.
   - package-ecosystem: gomod
-    directory: /cmd/outbox
+    directories: ["/", "/asynqarchive", "/cmd/outbox", "/metrics", "/sink/*"]
     schedule:
       interval: weekly
     allow:

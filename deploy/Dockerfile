@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 #
 # docker build -f deploy/Dockerfile --build-arg VERSION="$(git describe --always)" -t outbox .
-FROM --platform=$BUILDPLATFORM golang:1.26-alpine AS build
+FROM --platform=$BUILDPLATFORM golang:1.27-alpine AS build
 WORKDIR /src
 # The modules first: they change less often than the source, and are a layer of their own.
 COPY cmd/outbox/go.mod cmd/outbox/go.sum ./

@@ -20,7 +20,7 @@ import (
 	"github.com/outbox/outbox/outboxtest"
 )
 
-// The tests with a real pool from pgxpool.New2 are in testdata/newpool.
+// The tests with a real pool from pgxpool.New2 are in package newpool.
 
 func onlyError[T any](_ T, err error) error { return err }
 

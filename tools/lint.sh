@@ -15,7 +15,6 @@ check work
 # Build constraints keep these programs out of the modules' packages.
 check examples/consumers/go/*.go
 check examples/receivers/*.go
-check ./e2e/testdata/newpool
 
 export GOWORK=off
 for folder in $(standalone); do

@@ -9,24 +9,22 @@ permissions:
 
 jobs:
   check:
-    name: Go ${{ matrix.go }}, PostgreSQL ${{ matrix.postgresql }}
+    name: PostgreSQL ${{ matrix.postgresql }}
     runs-on: ubuntu-latest
     container: # the system whose packages .ci/install names
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init --shm-size 2g
     timeout-minutes: 45 # with empty caches, and the installation
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - { go: "1.26", postgresql: 15 }
-          - { go: "1.27", postgresql: 18 }
+        postgresql: [15, 18]
     steps:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v6
         with:
-          go-version: ${{ matrix.go }}
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       # For actionlint, and for the versions of PostgreSQL that Debian lacks.
       - uses: mamba-org/setup-micromamba@v2

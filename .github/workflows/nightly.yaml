@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true # or it would report what the standard library has already fixed
           cache-dependency-path: "**/go.sum"
       - run: make vuln
@@ -27,7 +27,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - run: brew install postgresql@18
       - run: make demo
@@ -56,7 +56,7 @@ jobs:
     needs: list
     runs-on: ubuntu-latest
     container: # the system whose packages .ci/install names
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init --shm-size 2g
     timeout-minutes: 90 # with empty caches, the installation, and the sizes below
     strategy:
@@ -75,7 +75,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       # For actionlint, and for the versions of PostgreSQL and the brokers that Debian lacks.
       - uses: mamba-org/setup-micromamba@v2

@@ -1,5 +1,4 @@
-// Package newpool tests Outbox with pgxpool.New2, which the oldest supported pgx lacks. It is in
-// testdata, so that ./... leaves it out. `.ci/full versions` runs it with the newest pgx.
+// Package newpool tests Outbox with pgxpool.New2.
 package newpool
 
 import (
