@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/outbox/outbox/internal/pg/schema"
 	"github.com/outbox/outbox/internal/worker/health"
 )
 
@@ -32,6 +33,8 @@ type Health struct {
 	Degraded bool
 	// Reason describes the fault in one line.
 	Reason string
+	// InCopy is true while the worker waits, because the database is a copy of a production on Neon.
+	InCopy bool `json:",omitempty"`
 	// InFlight counts the fetched events whose outcome is not written yet. Of these, Handling
 	// counts the events that are in a handler or wait for its database connection, and Unsettled
 	// counts the events that wait only for the write.
@@ -107,6 +110,7 @@ func (w *Worker) Health() Health {
 		Listening:     s.Listener.Healthy,
 		Degraded:      s.Degraded,
 		Reason:        s.Reason,
+		InCopy:        errors.Is(s.Poller.FetchCause, schema.ErrCopy),
 		InFlight:      s.Poller.InFlight,
 		Handling:      s.Poller.Handling,
 		Unsettled:     s.Poller.Unsettled,

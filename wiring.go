@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
-	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/timeout"
@@ -130,7 +129,7 @@ func (w *Worker) startTasks(
 	tasks.Go(func() { db.monitor.Run(ctx) })
 	tasks.Go(func() { recorder.Run(ctx) })
 	if o := w.cfg.Observer; o.Sampled != nil {
-		tasks.Go(func() { sampler.Run(ctx, db.Pool, w.cfg.Group, o.SampleInterval, p.Keeper, o.Sampled) })
+		tasks.Go(func() { sampler.Run(ctx, db.Pool, w.cfg.Group, o.SampleInterval, w.cfg.Retention, p.Keeper, o.Sampled) })
 	}
 	for _, task := range extra {
 		tasks.Go(func() { task(ctx) })
@@ -249,9 +248,6 @@ func (w *Worker) build(db *database) (*listener.Listener, *poller.Poller, error)
 
 func (w *Worker) newArchiver(at daily.TimeOfDay, db *database, p *poller.Poller) *daily.Archiver {
 	o := admin.ArchiveOptions{Retention: w.cfg.Retention}
-	if w.cfg.Audit {
-		o.Allow = audit.Recorded
-	}
 	return &daily.Archiver{
 		At:       at,
 		IsLeader: p.Keeper,
@@ -262,7 +258,7 @@ func (w *Worker) newArchiver(at daily.TimeOfDay, db *database, p *poller.Poller)
 		Overdue: func(ctx context.Context) (bool, error) {
 			select {
 			case <-p.Started(): // The check must not delay the start.
-				return daily.Overdue(pgsession.WithOwnCallbacks(ctx), db.Pool, o)
+				return daily.Overdue(ctx, db.Pool, o.Retention)
 			case <-ctx.Done():
 				return false, ctx.Err()
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/operate/archiving"
 	"github.com/outbox/outbox/internal/operate/delivery"
 	"github.com/outbox/outbox/internal/operate/transaction"
+	"github.com/outbox/outbox/internal/pg/auditdb"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pagesize"
@@ -57,9 +58,9 @@ type ArchiveOptions struct {
 	DryRun bool
 }
 
-// AllowFunc returns the subset of ids that [Archive] may delete. For example, audit.Recorded allows
-// only the events that have a copy in the audit table. The function may modify ids. Archive ignores
-// any returned id that it did not offer.
+// AllowFunc returns the subset of ids that [Archive] may delete, for example those that have a copy
+// in a table of your own. The function may modify ids. Archive ignores any returned id that it did
+// not offer.
 //
 // It runs inside the deleting transaction tx, while the events are locked. Like a
 // [CopyFunc], it may take as long as it needs.
@@ -69,8 +70,13 @@ type AllowFunc func(ctx context.Context, tx pgx.Tx, ids []int64) ([]int64, error
 type Archived struct {
 	// Events counts the deleted events, or in a dry run the events that would be deleted.
 	Events int64
-	// Withheld counts the expired events that [ArchiveOptions].Allow did not allow to be deleted.
+	// Withheld counts the expired events that have no copy in the audit table, or that
+	// [ArchiveOptions].Allow did not allow to be deleted.
 	Withheld int64
+	// Waiting counts the events that have outlived the retention, but wait for a dropped type, a
+	// standby or a missing subscriber. EndWaits has the shell commands that give them up.
+	Waiting  int64
+	EndWaits string
 	// StoppedAt is the id of the last examined event if the run stopped early, on the assumption
 	// that all later events are too recent. Otherwise it is nil.
 	StoppedAt *int64
@@ -89,13 +95,16 @@ func (a Archived) Log(log zerolog.Logger, err error, took time.Duration) {
 	case err != nil:
 		line = log.Error().Err(err)
 		message = "archive_failed"
-	case a.Withheld > 0:
+	case a.Withheld > 0, a.Waiting > 0:
 		line = log.Warn()
 		message = "archive_incomplete"
 	}
 
 	if a.Withheld > 0 {
 		line = line.Int64("withheld", a.Withheld)
+	}
+	if a.Waiting > 0 {
+		line = line.Int64("waiting", a.Waiting).Str("end_waits", a.EndWaits)
 	}
 	if a.StoppedAt != nil {
 		line = line.Int64("stopped_at_id", *a.StoppedAt)
@@ -120,8 +129,9 @@ func (o ArchiveOptions) withDefaults() (ArchiveOptions, error) {
 // ErrArchiving is returned by [Archive] while another archive run is active on the same outbox.
 var ErrArchiving = errors.New("another archive is running")
 
-// Archive deletes the events that were published longer ago than the retention. It never deletes
-// pending, retrying or dead events, nor events that a named group has yet to receive.
+// Archive deletes the events that were published longer ago than the retention. It never deletes an
+// event that is dead, or that waits for a subscriber. While the table of package audit exists, it
+// deletes only events that have a copy there, and fails if it may not read that table.
 //
 // It works in small transactions with pauses between them, and skips events that another session
 // has locked. It can be cancelled at any time, and the next run continues the work. Even after an
@@ -141,17 +151,30 @@ func Archive(ctx context.Context, db DB, o ArchiveOptions) (archived Archived, e
 		return archived, err
 	}
 
-	// During a restore, the rows that protect an undelivered event may not be loaded yet.
-	err = transaction.Write(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error { return schema.CheckRestored(ctx, q) })
+	scan := archiveScan{after: math.MinInt64}
+	err = transaction.Write(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) error {
+		// During a restore, the rows that protect an undelivered event may not be loaded yet.
+		if err := schema.CheckRestored(ctx, q); err != nil {
+			return err
+		}
+		audit, err := auditdb.New(pgsession.Statements(tx)).Facts(ctx)
+		scan.audited = audit.Ours
+		if audit.Ours && !(audit.MayUse && audit.MaySelect) {
+			return fmt.Errorf("only events with a copy in audit.events may be deleted, but the role may not read it: "+
+				"as its owner, run GRANT USAGE ON SCHEMA audit TO %s; GRANT SELECT ON audit.events TO %[1]s", audit.Role)
+		}
+		return err
+	})
 	if err != nil {
 		return archived, err
 	}
 
-	scan := archiveScan{after: math.MinInt64}
 	for !scan.done {
 		batch, err := scan.step(ctx, db, o)
 		archived.Events += batch.Events
 		archived.Withheld += batch.Withheld
+		archived.Waiting = scan.waits.Events
+		archived.EndWaits = scan.waits.Commands()
 		// After a statement timeout, try the same position again with a smaller batch.
 		shrunk := scan.size.Record(err)
 		if shrunk && ctx.Err() == nil {
@@ -179,6 +202,8 @@ type archiveScan struct {
 	size          pagesize.Limit // the batch size, which shrinks after timeouts
 	recentBatches int            // consecutive batches that were too recent to delete
 	needsPause    bool           // the previous batch deleted events
+	audited       bool           // the audit table exists
+	waits         archiving.Waits
 	done          bool
 }
 
@@ -201,6 +226,7 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 
 	var found eventsdb.ArchiveRangeRow
 	size := s.size.Next(o.BatchSize)
+	waits := s.waits // A batch that fails must not count.
 	err = withArchiveLock(ctx, db, o, func(tx pgx.Tx, q *eventsdb.Queries) error {
 		err := sleepInTx(ctx, db, tx, pauseLeft)
 		if err != nil {
@@ -212,15 +238,22 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 			RetentionUs: o.Retention.Microseconds(),
 			PageSize:    int64(size),
 		})
+		if err != nil {
+			return err
+		}
+		if int64(len(found.Expired)) < found.Scanned {
+			err = waits.Add(ctx, q, eventsdb.ExpiredWaitsParams{After: s.after, RetentionUs: o.Retention.Microseconds(), PageSize: int64(size)})
+		}
 		if err != nil || len(found.Expired) == 0 {
 			return err
 		}
-		result, err = archiveBatch(ctx, db, tx, found.Expired, o)
+		result, err = s.archiveBatch(ctx, db, tx, found.Expired, o)
 		return err
 	})
 	if err != nil {
 		return Archived{}, err
 	}
+	s.waits = waits
 	s.advance(found, size)
 	return result, nil
 }
@@ -260,21 +293,27 @@ func sleepInTx(ctx context.Context, db DB, tx pgx.Tx, d time.Duration) error {
 	return pause.For(ctx, d)
 }
 
-// archiveBatch copies and deletes the expired events with the given ids, as far as o.Allow permits.
-// The caller has locked them, except in a dry run.
-func archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveOptions) (result Archived, err error) {
+// archiveBatch copies and deletes the expired events with the given ids, as far as the audit and
+// o.Allow permit. The caller has locked them, except in a dry run.
+func (s *archiveScan) archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveOptions) (result Archived, err error) {
 	allowed := ids
-	if o.Allow != nil {
+	if s.audited {
+		allowed, err = auditdb.New(pgsession.Statements(tx)).Recorded(ctx, ids)
+		if err != nil {
+			return result, fmt.Errorf("look up the copies in audit.events: %w", err)
+		}
+	}
+	if offered := allowed; o.Allow != nil && len(offered) > 0 {
 		err = pgsession.Callback(ctx, tx, func() (err error) {
-			allowed, err = o.Allow(ctx, tx, slices.Clone(ids))
+			allowed, err = o.Allow(ctx, tx, slices.Clone(offered))
 			return err
 		})
 		if err != nil {
 			return result, fmt.Errorf("ask which events may be deleted: %w", err)
 		}
-		allowed = onlyOffered(allowed, ids)
-		result.Withheld = int64(len(ids) - len(allowed))
+		allowed = onlyOffered(allowed, offered)
 	}
+	result.Withheld = int64(len(ids) - len(allowed))
 	if len(allowed) == 0 || o.DryRun {
 		result.Events = int64(len(allowed))
 		return result, nil

@@ -30,10 +30,16 @@ type CopyFunc func(ctx context.Context, tx pgx.Tx, ids []int64) error
 // CopyLines returns a [CopyFunc] that writes each event to w as one line of JSON. A line
 // contains every column of the event's row, and its rows in events.outbox_owed. Times are in UTC.
 //
-// It does not sync w. For a file, use [OpenFile].
+// If w has a method Sync, it must succeed before the events are deleted, so a pipe is refused. For
+// any other writer, wrap the function in one that makes the batch durable. For a file, use
+// [OpenFile].
 func CopyLines(w io.Writer) CopyFunc {
 	return func(ctx context.Context, tx pgx.Tx, ids []int64) error {
-		return archivefile.WriteLines(ctx, w, tx, ids)
+		err := archivefile.WriteLines(ctx, w, tx, ids)
+		if file, ok := w.(interface{ Sync() error }); ok && err == nil {
+			return file.Sync()
+		}
+		return err
 	}
 }
 
@@ -57,7 +63,7 @@ var Discarded = pgx.Identifier{"events", "outbox_discarded"}
 //
 // If the table does not exist, it is created with the columns id, event (JSON, as in [CopyLines]),
 // kept_at and kept_by. jsonb_populate_record(NULL::events.outbox, event) turns a copy back into a
-// row.
+// row. An unlogged or temporary table is refused, because it can lose the copies.
 func CopyTable(table pgx.Identifier) CopyFunc {
 	name := table.Sanitize()
 	return func(ctx context.Context, tx pgx.Tx, ids []int64) error {
@@ -79,6 +85,16 @@ func CopyTable(table pgx.Identifier) CopyFunc {
 			if err != nil {
 				return tableError(name, err)
 			}
+		}
+
+		var fleeting bool
+		err := statements.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_catalog.pg_class WHERE relpersistence <> 'p' "+
+			"AND oid IN (SELECT $1::text::regclass UNION SELECT relid FROM pg_catalog.pg_partition_tree($1::text::regclass)))", name).Scan(&fleeting)
+		if err != nil {
+			return tableError(name, err)
+		}
+		if fleeting {
+			return fmt.Errorf("table %s is unlogged or temporary, so it can lose the copies: choose an ordinary table", name)
 		}
 
 		insert := "INSERT INTO " + name + " (id, event) " +

@@ -28,6 +28,10 @@ type Backlog struct {
 	// Replayed events do not count.
 	OldestPending    int64
 	OldestPendingAge time.Duration
+	// ExpiredWaiting counts the events of all groups that have outlived the worker's retention, 30
+	// days by default, and wait for a dropped type, a standby or a missing subscriber. It covers
+	// the oldest 10,000 events, and is updated every ten minutes.
+	ExpiredWaiting int64
 	// NotifyQueue is the usage of PostgreSQL's notification queue, from 0 to 1. The queue fills up
 	// while a listening session does not read its notifications.
 	NotifyQueue float64

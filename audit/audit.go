@@ -8,9 +8,8 @@
 //  2. Run the worker with outbox.Config.Audit or `outbox run --audit`.
 //  3. Copy the events that were published earlier with `outbox audit backfill`.
 //
-// To archive only events that have a copy, set [admin.ArchiveOptions.Allow] to [Recorded]. For a
-// table with a different layout, write a function like [Record] and use it as
-// outbox.Config.OnPublished.
+// While the table exists, [admin.Archive] deletes only events that have a copy. For a table with a
+// different layout, write a function like [Record] and use it as outbox.Config.OnPublished.
 package audit
 
 import (
@@ -44,7 +43,7 @@ func Record(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	return nil
 }
 
-// Recorded returns the subset of ids that have a copy. Use it as [admin.ArchiveOptions.Allow].
+// Recorded returns the subset of ids that have a copy.
 func Recorded(ctx context.Context, tx pgx.Tx, ids []int64) ([]int64, error) {
 	recorded, err := queries(tx).Recorded(ctx, ids)
 	if err != nil {

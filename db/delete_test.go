@@ -18,6 +18,7 @@ const (
 
 var (
 	deleteTheEvent = fmt.Sprintf("DELETE FROM events.outbox WHERE id = %d", theEvent)
+	legacyRuns     = subscriberHas(legacy, "since = 'infinity'") // as a worker registers it
 	oneDay         = (24 * time.Hour).Microseconds()
 )
 
@@ -40,6 +41,11 @@ func TestDeletePublishedEvent(t *testing.T) {
 	lags := subscribes(crm)
 	dropped := lags + ";" + subscriberHas(crm, "types = '{Paid}', patterns = '{Paid}'")
 	period := func(set string) string { return "UPDATE events.outbox_period SET " + set }
+	laterPeriod := func(unread string) string {
+		return `INSERT INTO events.outbox_period SELECT subscriber, number + 1, group_name, since, '{*}', awaited, '` +
+			unread + `', published_from FROM events.outbox_period`
+	}
+	missing := func(since string) string { return subscriberHas(legacy, "missing_since = now(), since = '"+since+"'") }
 	for _, c := range []struct {
 		name  string
 		given given
@@ -47,7 +53,10 @@ func TestDeletePublishedEvent(t *testing.T) {
 	}{
 		{"everyone has processed it", nil, "deleted"},
 		{"there are no subscribers", given{forget(mail)}, "deleted"},
-		{"the unnamed group needs no bit", given{subscribes(legacy)}, "deleted"},
+		{"the unnamed group needs no bit", given{subscribes(legacy), legacyRuns}, "deleted"},
+		{"it is missing from the unnamed group", given{subscribes(legacy), missing("2000-01-01")}, "published"},
+		{"the same without any named group", given{subscribes(legacy), missing("2000-01-01"), forget(mail)}, "published"},
+		{"it went missing afterwards", given{subscribes(legacy), missing("2002-01-01")}, "deleted"},
 		{"a subscriber lags", given{lags}, "published"},
 		{"it has marked other events", given{lags, hasMarked(crm, sameBit), hasMarked(crm, laterEvent)}, "published"},
 		{"it does not want the type", given{lags, subscriberHas(crm, otherTypes)}, "deleted"},
@@ -66,8 +75,10 @@ func TestDeletePublishedEvent(t *testing.T) {
 
 		{"the backlog of a dropped type", given{dropped}, "published"},
 		{"a backlog without any named group", given{dropped, forget(mail), forget(crm)}, "published"},
-		{"the last event before the drop", given{dropped, period(fmt.Sprint("backlog_to = ", theEvent))}, "published"},
-		{"the first event after the drop", given{dropped, period(fmt.Sprint("backlog_to = ", earlierEvent))}, "deleted"},
+		{"the first event after the drop", given{dropped, period(fmt.Sprint("backlog_to = ", earlierEvent))}, "published"},
+		{"a standby's type", given{dropped, period("backlog_to = NULL")}, "published"},
+		{"it belongs to a later period", given{dropped, laterPeriod("{(,)}")}, "deleted"},
+		{"it was read before that period", given{dropped, laterPeriod("{}")}, "published"},
 		{"it was read before the drop", given{dropped, period("unread = '{}'")}, "deleted"},
 		{"it was published as the backlog began", given{dropped, period("published_from = '2001-01-01'")}, "published"},
 		{"it was published before the backlog", given{dropped, period("published_from = '2001-01-02'")}, "deleted"},
@@ -90,7 +101,7 @@ func TestDeletePublishedEvent(t *testing.T) {
 func TestDeleteUnpublishedEvent(t *testing.T) {
 	t.Parallel()
 	d := exampleDatabase(t)
-	exec(t, d.Pool, subscribes(legacy))
+	exec(t, d.Pool, subscribes(legacy), legacyRuns)
 	marked := hasMarked(mail, theEvent)
 	dead := eventHas(theEvent, isDead)
 	for _, c := range []struct {

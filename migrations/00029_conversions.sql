@@ -173,7 +173,135 @@ SET links = s.links || COALESCE((
     moved_except = '{}'
 WHERE s.moved_types <> '{}' OR s.moved_except <> '{}';
 
--- 4. The order of commits, and the keys of scheduled events. db/schema explains these objects.
+-- 4. A DELETE skips every event that waits, and a worker records production's endpoint.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_backlog(
+    event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
+RETURNS TABLE (subscriber TEXT)
+LANGUAGE sql STABLE
+AS $$
+    SELECT p.subscriber FROM events.outbox_period p
+    WHERE event_id <@ p.unread AND COALESCE(published_at, 'infinity') >= p.published_from
+      AND EXISTS (SELECT FROM unnest(p.awaited) t (name) WHERE event_type
+          LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%') OFFSET 0)
+      AND NOT EXISTS (SELECT FROM unnest(p.served) t (name) WHERE event_type
+          LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%') OFFSET 0)
+      AND NOT EXISTS (SELECT FROM events.outbox_period l
+          WHERE l.subscriber = p.subscriber AND l.number > p.number AND event_id <@ l.unread
+            AND COALESCE(published_at, 'infinity') >= l.published_from OFFSET 0)
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox') THEN
+        IF NOT EXISTS (SELECT FROM pg_catalog.pg_constraint k
+                       WHERE k.conrelid = to_regclass('events.outbox_owed')
+                         AND k.confrelid = TG_RELID)
+        THEN
+            RETURN OLD;
+        END IF;
+    END IF;
+    IF current_setting('outbox.erasing', true) = 'on' THEN
+        RETURN OLD;
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s
+                   WHERE (s.since < 'infinity' OR s.group_name <> ''))
+       AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
+    THEN
+        RETURN OLD;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
+       OR EXISTS (SELECT FROM events.outbox_subscriber s
+           WHERE (s.since < 'infinity' OR s.group_name <> '')
+             AND OLD.event_type LIKE ANY (s.patterns)
+             AND COALESCE(OLD.published_at, 'infinity') >= s.since
+             AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
+                           WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
+       OR EXISTS (SELECT
+           FROM ((SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
+                 UNION ALL
+                 (SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
+                    AND o.aggregate_id = OLD.aggregate_id
+                    AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+                  ORDER BY o.aggregate_type OFFSET 0)) w
+           WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
+              OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s
+                                           WHERE s.group_name <> '')))
+    THEN
+        IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity'
+           AND TG_RELID = to_regclass('events.outbox')
+        THEN
+            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL
+            WHERE e.ctid = OLD.ctid;
+        END IF;
+        IF current_setting('outbox.warned_at', true)
+            IS DISTINCT FROM extract(epoch FROM statement_timestamp())::text
+        THEN
+            PERFORM set_config('outbox.warned_at',
+                               extract(epoch FROM statement_timestamp())::text, true);
+            RAISE WARNING 'DELETE skips events that a subscriber has yet to get, such as event %',
+                OLD.id
+                USING HINT = 'To delete a dead letter, first run `outbox dead discard ID`. '
+                    || '`outbox events show ID` lists the subscribers that still need an event. '
+                    || 'For personal data, see docs/retention.md#erase-a-customer.';
+        END IF;
+        RETURN NULL;
+    END IF;
+    RETURN OLD;
+END
+$$;
+-- +goose StatementEnd
+
+CREATE TABLE IF NOT EXISTS events.outbox_endpoint (
+    singleton   BOOLEAN PRIMARY KEY DEFAULT true CHECK (singleton),
+    recordable  TEXT  -- the only endpoint that a worker may record; '' for none, and NULL for any
+);
+INSERT INTO events.outbox_endpoint (recordable)
+SELECT '' FROM events.outbox_meta WHERE production_endpoint IS NOT NULL
+ON CONFLICT DO NOTHING;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_record_endpoint() RETURNS VOID
+LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+    UPDATE events.outbox_meta SET production_endpoint = server
+    FROM current_setting('neon.endpoint_id', true) server
+    WHERE production_endpoint IS NULL AND server <> ''
+      AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable <> server)
+$$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION events.outbox_record_endpoint() FROM PUBLIC;
+
+-- +goose StatementBegin
+DO $$
+DECLARE
+    worker TEXT;
+BEGIN
+    FOR worker IN
+        SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+        FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
+        WHERE c.oid = 'events.outbox_subscriber'::regclass AND a.privilege_type = 'INSERT'
+        UNION
+        SELECT 'pg_write_all_data' FROM pg_catalog.pg_auth_members
+        WHERE roleid = 'pg_write_all_data'::regrole
+    LOOP
+        EXECUTE 'GRANT EXECUTE ON FUNCTION events.outbox_record_endpoint TO ' || worker;
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
+-- 5. The order of commits, and the keys of scheduled events. db/schema explains these objects.
 --
 -- Publishers lock the two tables in any order. So each try gets both locks or releases them within
 -- a second, before PostgreSQL would end a publisher for a deadlock.
@@ -543,19 +671,43 @@ SET LOCAL lock_timeout = '300ms';
 DO $$
 DECLARE
     mover TEXT := pg_get_functiondef('events.outbox_move_due'::regproc);
+    keeper TEXT := pg_get_functiondef('events.outbox_keep_owed'::regproc);
 BEGIN
     LOCK TABLE events.outbox, events.outbox_scheduled IN ACCESS EXCLUSIVE MODE;
     mover := regexp_replace(mover, 'IF moved > 0 THEN[^;]*;[^;]*;[^;]*;', '');
     EXECUTE regexp_replace(mover, 'CASE WHEN SQLSTATE[^;]*END,', 'left(SQLERRM, 1000),');
+    EXECUTE replace(keeper, '(s.since < ''infinity'' OR s.group_name <> '''')',
+                    's.group_name <> ''''');
 END
 $$;
 -- +goose StatementEnd
 
-DROP TABLE events.outbox_committing, events.outbox_moved;
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_backlog(
+    event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
+RETURNS TABLE (subscriber TEXT)
+LANGUAGE sql STABLE
+AS $$
+    SELECT p.subscriber FROM events.outbox_period p
+    WHERE event_id <= p.backlog_to AND event_id <@ p.unread
+      AND COALESCE(published_at, 'infinity') >= p.published_from
+      AND (SELECT bool_and(t.name <> ALL (p.served)) FROM unnest(p.awaited || p.served) t (name)
+           WHERE event_type
+               LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%'))
+$$;
+-- +goose StatementEnd
+
+-- Production takes back the record that its worker has made. A copy keeps it, and keeps waiting.
+UPDATE events.outbox_meta SET production_endpoint = NULL
+WHERE production_endpoint = current_setting('neon.endpoint_id', true)
+  AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable = '');
+
+DROP TABLE events.outbox_committing, events.outbox_moved, events.outbox_endpoint;
 -- CASCADE drops the triggers, also those of a former table.
 DROP FUNCTION events.outbox_note_publish, events.outbox_refuse_key CASCADE;
 DROP FUNCTION events.outbox_queue_last, events.outbox_keep_order, events.outbox_renumber,
-    events.outbox_take_turn, events.outbox_own, events.outbox_sequence;
+    events.outbox_take_turn, events.outbox_own, events.outbox_sequence,
+    events.outbox_record_endpoint;
 
 CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
 LANGUAGE sql STABLE PARALLEL SAFE

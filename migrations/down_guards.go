@@ -13,8 +13,17 @@ import (
 const protectVersion = 27
 
 // refuseProtected guards exported SQL. [Down] only warns, but other tools would hide a warning.
+// It lets production take back the record that its worker has made, as step 29 does.
 const refuseProtected = `DO $$
 BEGIN
+    IF events.outbox_schema_version() >= 29 THEN
+        IF EXISTS (SELECT FROM events.outbox_meta
+                   WHERE production_endpoint = current_setting('neon.endpoint_id', true))
+           AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable = '')
+        THEN
+            RETURN;
+        END IF;
+    END IF;
     IF EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL) THEN
         RAISE EXCEPTION 'this rollback would let copies of production deliver its events. '
             'To accept that, first run outbox protect --off. '

@@ -61,6 +61,24 @@ func TestRefusedGooseDownChangesNothing(t *testing.T) {
 	}
 }
 
+// Nobody has asked for a worker's record, so it must not block a rollback where the worker made it.
+func TestGooseDownBesideARecordedEndpoint(t *testing.T) {
+	t.Parallel()
+	for server, refused := range map[string]bool{"ep-production": false, "ep-branch": true} {
+		for _, format := range []migrations.Format{migrations.FormatGoose, migrations.FormatGooseNew} {
+			db := pgtest.Database(t)
+			exec(t, db, protect)
+			db.SetDefaults(t, "neon.endpoint_id = '"+server+"'")
+			err := withGoose(t, db.URL, scriptOf(t, format, 0, migrations.Latest), "down")
+			if refused {
+				assertOneLine(t, err, "outbox reset-copy")
+			} else if err != nil {
+				t.Errorf("%s: got %v, want no error", format, err)
+			}
+		}
+	}
+}
+
 func TestGooseDownKeepsAnAdoptedTableWithItsDependents(t *testing.T) {
 	t.Parallel()
 	db := specified(t)

@@ -46,7 +46,7 @@ func TestTriggersOfGroups(t *testing.T) {
 		"so do owed ones":                  {oweEvent(4, "search/index", false) + deleteAll, eventsAndBits, "events {2,3,4}, bits {4}"},
 		"unwanted types go":                {set + "patterns = '{Paid}'" + deleteAll, eventsAndBits, "events {}, bits {}"},
 		"events before the first start go": {set + "since = now()" + deleteAll, eventsAndBits, "events {}, bits {}"},
-		"a missing unnamed one keeps none": {set + "group_name = '', missing_since = now()" + deleteAll, eventsAndBits, "events {}, bits {}"},
+		"a missing unnamed one keeps them": {set + "group_name = '', missing_since = now()" + deleteAll, eventsAndBits, "events {2,3}, bits {}"},
 		"TRUNCATE clears all bits":         {"TRUNCATE events.outbox CASCADE", eventsAndBits, "events {}, bits {}"},
 		"a former table clears none":       {likeAll + fill + swap + deleteAll + "_old; TRUNCATE events.outbox_old CASCADE", eventsAndBits, "events {1,2,3,4}, bits {1,4}"},
 		"receipts go with their event": {

@@ -136,7 +136,7 @@ func TestSecurityDefinerRules(t *testing.T) {
 
 	t.Run("any other function fires no deferred trigger of its caller", func(t *testing.T) {
 		t.Parallel()
-		arguments := map[string]string{"events.outbox_complete": "1, 'billing/mail'", "events.outbox_move_due": ""}
+		arguments := map[string]string{"events.outbox_complete": "1, 'billing/mail'", "events.outbox_move_due": "", "events.outbox_record_endpoint": ""}
 		db := busy(t)
 		caller := grantee(t, db, "events.outbox_schema_version")
 		conn := caller.Connect(t)
@@ -272,7 +272,8 @@ func TestWorkersKeepExecute(t *testing.T) {
 			exec(t, db, "GRANT ALL ON ALL TABLES IN SCHEMA events TO PUBLIC")
 			change(t, db)
 			for _, function := range definers(t, db) {
-				if function.Public != (function.Name == "events.outbox_move_due") {
+				isNew := name == "the upgrade" && function.Name == "events.outbox_record_endpoint"
+				if function.Public != (function.Name == "events.outbox_move_due" || isNew) {
 					t.Errorf("EXECUTE of PUBLIC on %s is %t", function.Name, function.Public)
 				}
 			}

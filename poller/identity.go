@@ -1,6 +1,7 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -16,6 +17,7 @@ import (
 
 // identify finds out which outbox the session has reached, since the database may have been reset
 // or restored. It returns an error while a restore is unfinished, and in a copy of production.
+// On Neon, it records the first endpoint on which a worker runs as production's.
 func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := timeout.PerWait(ctx, partitionlock.StalledAfter)
 	defer cancel()
@@ -27,21 +29,26 @@ func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
 		}
 		return nil
 	}
+	var protection schema.Protection
+	checkEndpoint := func(q *eventsdb.Queries) (err error) {
+		protection, err = schema.ReadProtection(ctx, q)
+		return cmp.Or(err, protection.Err())
+	}
 	// Read the identity first. The fetch loop then notices a restore that begins after the check.
 	err := pgsession.TogetherAsOwner(ctx, conn,
 		readIdentity,
 		func(q *eventsdb.Queries) error { return schema.CheckRestored(ctx, q) },
-		func(q *eventsdb.Queries) error { return schema.CheckEndpoint(ctx, q) },
+		checkEndpoint,
 	)
 	if err != nil {
 		return err
 	}
 
+	q := eventsdb.New(pgsession.OwnerStatements(conn))
 	switch found.Namespace {
 	case p.identity.Namespace:
 	case uuid.Nil:
 		found.Namespace = p.identity.Namespace
-		q := eventsdb.New(pgsession.OwnerStatements(conn))
 		added, err := q.AddNamespace(ctx, eventsdb.AddNamespaceParams{Namespace: found.Namespace, OnlyIfReset: true})
 		p.log.Warn().Err(err).Stringer("namespace", found.Namespace).Bool("put_back", added > 0).
 			Msg("namespace_missing: events.outbox_meta was emptied; this worker keeps its public ids")
@@ -53,5 +60,10 @@ func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
 		p.replaceMemory(ctx)
 	}
 	p.identity = found
+	if protection.Server != "" && protection.Production == "" {
+		if err := q.RecordEndpoint(ctx); err != nil {
+			return fmt.Errorf("record the Neon endpoint: %w", err)
+		}
+	}
 	return nil
 }

@@ -58,9 +58,6 @@ func TestArchiveCommand(t *testing.T) {
 	if o := outboxOn(t, db, "archive").succeeds(t); o.stdout != "another archive is running: nothing to do\n" {
 		t.Errorf("%q", o.stdout)
 	}
-	if o := outboxOn(t, db, "archive", "--to", "-"); o != (outcome{cli.ExitOK, "", "outbox: another archive is running: nothing to do\n"}) {
-		t.Errorf("to standard output: %+v", o)
-	}
 	left(6)
 	if err := busy.Close(t.Context()); err != nil {
 		t.Fatal(err)
@@ -74,7 +71,7 @@ func TestArchiveCommand(t *testing.T) {
 	if text, err := os.ReadFile(path); err != nil || strings.Count(string(text), "\n") != 2 {
 		t.Errorf("%s (%v)", text, err)
 	}
-	if o := outboxOn(t, db, "archive", "--older-than", "1d", "--to", "-").succeeds(t); strings.Count(o.stdout, "\n") != 1 || !strings.HasPrefix(o.stdout, "{") {
+	if o := outboxOn(t, db, "archive", "--older-than", "1d").succeeds(t); o.stdout != "deleted 1 event\n" {
 		t.Errorf("%q", o.stdout)
 	}
 	if o := outboxOn(t, db, "archive", "--older-than", "1ns").succeeds(t); o.stdout != "deleted 0 events\n" {
@@ -88,7 +85,6 @@ func TestArchiveObeysTheWorkersVariables(t *testing.T) {
 	db := pgtest.Database(t)
 	insert(t, db, 1)
 	execSQL(t, db, "UPDATE events.outbox SET published_at = now() - interval '60 days'")
-	outboxOn(t, db, "audit", "create").succeeds(t)
 	with := func(variable, command string) outcome {
 		return execute(t, "", []string{"DATABASE_URL=" + db.URL, variable}, strings.Fields(command)...)
 	}
@@ -96,8 +92,6 @@ func TestArchiveObeysTheWorkersVariables(t *testing.T) {
 		{"OUTBOX_RETENTION=365d", "archive", "deleted 0 events"},
 		{"OUTBOX_RETENTION=", "archive --dry-run", "would delete 1 event"},
 		{"OUTBOX_RETENTION=365d", "archive --dry-run --older-than 30d", "would delete 1 event"},
-		{"OUTBOX_AUDIT=false", "archive --dry-run", "would delete 1 event"},
-		{"OUTBOX_AUDIT=true", "archive --dry-run --require-audit=false", "would delete 1 event"},
 		{"OUTBOX_RETENTION=365d", "run --sink discard --dry-run", "would deliver"},
 	} {
 		if o := with(c.variable, c.command).succeeds(t); !strings.Contains(o.stdout, c.want) {
@@ -110,8 +104,6 @@ func TestArchiveObeysTheWorkersVariables(t *testing.T) {
 	}
 	with("OUTBOX_RETENTION=7d", "archive --dry-run --older-than 7d").succeeds(t)
 	with("OUTBOX_RETENTION=6M", "archive").fails(t, cli.ExitUsage, `OUTBOX_RETENTION: "6M" may count months`)
-	with("OUTBOX_AUDIT=maybe", "archive").fails(t, cli.ExitUsage, `OUTBOX_AUDIT: "maybe" is not true or false`)
-	with("OUTBOX_AUDIT=true", "archive").fails(t, cli.ExitFailure, "did not delete 1 event without a copy")
 	if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != 1 {
 		t.Error("the event is deleted")
 	}

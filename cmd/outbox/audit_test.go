@@ -26,7 +26,7 @@ func TestAudit(t *testing.T) {
 	}
 	says("created audit.events\n", "audit", "create")
 	says("audit.events exists already\n", "audit", "create")
-	outboxOn(t, db, "archive", "--require-audit").fails(t, cli.ExitFailure, "did not delete 2 events without a copy in audit.events: run `outbox audit backfill`")
+	outboxOn(t, db, "archive").fails(t, cli.ExitFailure, "did not delete 2 events without a copy in audit.events: run `outbox audit backfill`")
 	says("would copy 2 events\n", "audit", "backfill", "--dry-run")
 	says("copied 2 events\n", "audit", "backfill")
 	says("copied 0 events\n", "audit", "backfill")

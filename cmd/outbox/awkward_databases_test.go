@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -249,7 +250,11 @@ func (t *tour) live() {
 	t.run("subscriber rename app/hook app/crm", "")
 	t.run("subscriber forget app/crm", "")
 	t.run("audit backfill", "")
-	t.run("archive --older-than 1ms --require-audit --to -", "Größe")
+	copies := filepath.Join(t.TempDir(), "old.ndjson")
+	t.run("archive --older-than 1ms --to "+copies, "deleted")
+	if text, err := os.ReadFile(copies); !strings.Contains(string(text), "Größe") {
+		t.Errorf("the archive's copies: %q (%v)", text, err)
+	}
 	t.until("SELECT count(*) = 0 FROM events.outbox")
 	t.run("publish --aggregate-type customer --aggregate-id Müller --type Paid --data 1", "")
 	t.run("events list", "customer/Müller")

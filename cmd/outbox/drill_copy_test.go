@@ -33,9 +33,9 @@ func TestChecksNameTheProtection(t *testing.T) {
 		dryRun             int
 	}{
 		"not on Neon":   {"", "", []string{"!protect", "!production"}, cli.ExitOK},
-		"not protected": {"", "ep-a", []string{`"ep-a" is not protected`}, cli.ExitOK},
+		"no worker yet": {"", "ep-a", []string{"!protect", "!production"}, cli.ExitOK},
 		"production":    {"ep-a", "ep-a", []string{`"ep-a" is the protected production`}, cli.ExitOK},
-		"a branch":      {"ep-a", "ep-b", []string{"copy of production", `"ep-b"`, "deletes", "!--off", "!as soon as", "!would deliver"}, cli.ExitFailure},
+		"a branch":      {"ep-a", "ep-b", []string{"copy of production", `"ep-b"`, "deletes", `still connect to "ep-a"`, "preview", "!--off", "!as soon as", "!would deliver"}, cli.ExitFailure},
 		"outside Neon":  {"ep-a", "", []string{"copy of production", "outbox protect --off", "deletes"}, cli.ExitFailure},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -151,6 +151,6 @@ func (c sessionInCopy) check(t *testing.T) {
 		reset(db.Name).fails(t, cli.ExitFailure, "may be production", "nothing was changed")
 		return
 	}
-	reset("").fails(t, cli.ExitUsage, `"ep-b"`, "outbox protect")
+	reset("").fails(t, cli.ExitUsage, `"ep-b"`, "outbox protect", "preview")
 	reset(db.Name).succeeds(t)
 }

@@ -387,10 +387,7 @@ func TestDeadDiscard(t *testing.T) {
 	if fmt.Sprint(kept) != fmt.Sprint(ids[:2]) {
 		t.Errorf("kept %v, want %v", kept, ids[:2])
 	}
-	o := outboxOn(t, db, "dead", "discard", "--all", "--yes", "--to", "-").succeeds(t)
-	if strings.Count(o.stdout, "\n") != 2 || !strings.Contains(o.stdout, fmt.Sprintf(`"id": %d,`, ids[3])) {
-		t.Errorf("%s", o.stdout)
-	}
+	outboxOn(t, db, "dead", "discard", "--all", "--yes").succeeds(t)
 	if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != 0 {
 		t.Errorf("%d events are left", n)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -37,9 +38,7 @@ func TestRowSecurity(t *testing.T) {
 			t.Errorf("status: %+v", o)
 		}
 		db.Exec(t, "CREATE POLICY tenant ON "+table+" USING (current_setting('app.tenant', true) IS NULL)")
-		if o := outboxOn(t, db, "run", "--sink", "discard", "--dry-run"); o.code != cli.ExitOK || !strings.Contains(o.stderr, "row_security") {
-			t.Errorf("with a policy for some rows: %+v", o)
-		}
+		outboxOn(t, db, "run", "--sink", "discard").fails(t, cli.ExitFailure, "can keep some rows of "+table+" ", "CREATE POLICY")
 		db.Exec(t, doctorRemedy(t, db, "row-level security can keep some rows of "+table+" "))
 	}
 	w := startWorker(t, db, "--sink", "stdout")
@@ -81,12 +80,32 @@ func TestTriggersOff(t *testing.T) {
 	t.Parallel()
 	_, db := pgtest.Database(t).AsWorker(t)
 	db.SetDefaults(t, "session_replication_role = replica")
-	if o := outboxOn(t, db, "run", "--sink", "discard", "--dry-run"); !strings.Contains(o.stderr, "triggers_off") {
-		t.Errorf("the worker's checks: %+v", o)
-	}
+	outboxOn(t, db, "run", "--sink", "discard").fails(t, cli.ExitFailure, "SET session_replication_role = origin")
 	db.Exec(t, doctorRemedy(t, db, "session_replication_role"))
 	if o := outboxOn(t, db, "doctor"); !strings.Contains(o.stdout, "the schema is complete") {
 		t.Errorf("after the cure: %+v", o)
+	}
+}
+
+func TestWorkerRefusesWhatWouldLoseOrReorderEvents(t *testing.T) {
+	t.Parallel()
+	for damage, says := range map[string]string{
+		"ALTER SEQUENCE events.outbox_id_seq CACHE 2":                      "ALTER SEQUENCE events.outbox_id_seq CACHE 1",
+		"ALTER TABLE events.outbox_subscriber DISABLE TRIGGER USER":        "outbox migrate up",
+		"DROP TRIGGER outbox_fence_receipt ON events.outbox_receipt":       "outbox migrate up",
+		"ALTER TABLE events.outbox_owed DISABLE TRIGGER outbox_check_owed": "outbox migrate up",
+	} {
+		db := pgtest.Database(t)
+		db.Exec(t, damage)
+		for _, flag := range []string{"--once", "--dry-run"} {
+			outboxOn(t, db, "run", "--sink", "discard", flag).fails(t, cli.ExitFailure, says)
+		}
+		if command, ok := strings.CutPrefix(says, "outbox "); ok {
+			outboxOn(t, db, strings.Fields(command)...)
+		} else {
+			db.Exec(t, says)
+		}
+		outboxOn(t, db, "run", "--sink", "discard", "--dry-run").succeeds(t)
 	}
 }
 
@@ -133,7 +152,7 @@ func testCommandsOnAnUnsendablePayload(t *testing.T, g workerGroup) {
 	tour.run("dead show 1", "cannot send the payload")
 	tour.run("tail --follow=false", "Odd")
 	tour.run("tail --follow=false -o json", "fine")
-	outboxOn(t, db, "dead", "discard", "1", "--yes", "--to", "-").fails(t, cli.ExitFailure, "copy to a table")
+	outboxOn(t, db, "dead", "discard", "1", "--yes", "--to", filepath.Join(t.TempDir(), "odd.ndjson")).fails(t, cli.ExitFailure, "copy to a table")
 	tour.run("dead discard 1 --yes", "")
 	tour.until("SELECT count(*) = 1 FROM events.outbox_discarded")
 }

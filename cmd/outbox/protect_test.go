@@ -7,7 +7,9 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/documented"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/migrations"
 )
 
 // resetCopyOf runs `outbox reset-copy` once the test's own sessions have ended.
@@ -41,7 +43,7 @@ func TestProtect(t *testing.T) {
 			db := pgtest.Database(t)
 			outboxOn(t, db, "protect").fails(t, cli.ExitFailure, "no Neon endpoint id", "docs/neon.md")
 			db.SetDefaults(t, "neon.endpoint_id = 'ep-production'")
-			outboxOn(t, db, "protect").succeeds(t)
+			outboxOn(t, db, "run", "--once", "--group", "billing", "--sink", "stdout", "--log-level", "error").succeeds(t)
 			resetCopyOf(t, db, db.Name).fails(t, cli.ExitFailure, `"ep-production" is production`, "nothing was changed")
 			worker := startWorker(t, db, "--group", "billing", "--sink", "stdout")
 
@@ -69,6 +71,67 @@ func TestProtect(t *testing.T) {
 				t.Errorf("the worker sent %s", sent)
 			}
 		})
+	}
+}
+
+// A story moves one database between endpoints. "on E" makes it a copy on that endpoint, or outside
+// Neon. "sends" and "waits" publish an event, and say what a worker with the documented grants does.
+func TestOutboxBelongsToItsFirstEndpoint(t *testing.T) {
+	t.Parallel()
+	for name, story := range map[string]string{
+		"a branch":                      "on a; sends; kept; on b; waits; on; waits; on a; sends",
+		"a branch is reset twice":       "on a; sends; on b; reset; sends; reset; sends; on c; sends; reset",
+		"a branch without a record":     "on b; reset; sends; reset",
+		"a branch has recorded itself":  "on b; sends; kept; protect --off; sends; reset",
+		"only a dry run":                "on b; run --dry-run --group billing --sink discard; on a; sends; on b; waits",
+		"it moves to Neon":              "on; sends; on a; sends; on b; waits",
+		"it leaves Neon and returns":    "on a; sends; on; protect --off; sends; on b; sends; on c; waits",
+		"it moves to another endpoint":  "on a; sends; on b; waits; protect; sends; kept; on a; waits; reset; sends; reset",
+		"it is restored to before":      "on a; sends; unrecord; sends; on b; waits",
+		"it is restored from a branch":  "on a; sends; on b; reset; reset; on a; sends; kept; on b; waits",
+		"it is upgraded":                "on; sends; down; on a; migrate up; sends; on b; waits",
+		"a declaration survives":        "on a; protect; down; migrate up; down; migrate up; on b; waits",
+		"a branch's schema is reverted": "on a; sends; on b; down; migrate up; waits",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.EmptyDatabase(t)
+			outboxOn(t, db, "migrate", "up").succeeds(t)
+			_, worker := db.AsWorker(t)
+			for step := range strings.SplitSeq(story, "; ") {
+				playOnEndpoints(t, db, worker, strings.Fields(step))
+			}
+		})
+	}
+}
+
+func playOnEndpoints(t *testing.T, db, worker *pgtest.DB, step []string) {
+	t.Log(step)
+	switch step[0] {
+	case "on":
+		db.SetDefaults(t, "neon.endpoint_id = '"+strings.Join(step[1:], "")+"'")
+	case "sends", "waits":
+		execSQL(t, db, "SELECT events.publish('order', 1, 'Paid')")
+		o := outboxOn(t, worker, "run", "--once", "--group", "billing", "--sink", "stdout", "--log-level", "error")
+		if step[0] == "waits" {
+			o.fails(t, cli.ExitFailure, "copy of production")
+		}
+		if strings.Contains(o.stdout, "Paid") != (step[0] == "sends") {
+			t.Fatalf("got %+v", o)
+		}
+	case "reset":
+		resetCopyOf(t, db, db.Name).succeeds(t)
+	case "kept":
+		resetCopyOf(t, db, db.Name).fails(t, cli.ExitFailure, "is production", "nothing was changed")
+	case "unrecord":
+		execSQL(t, db, "UPDATE events.outbox_meta SET production_endpoint = NULL")
+	case "down":
+		_, err := migrations.Down(t.Context(), db.Pool.Config().ConnConfig)
+		expect.NoError(t, err)
+	default:
+		if o := outboxOn(t, db, step...); o.code != cli.ExitOK {
+			t.Fatalf("got %+v", o)
+		}
 	}
 }
 

@@ -131,7 +131,7 @@ func TestDocumentedAudit(t *testing.T) {
 			w.leaveRunning("run")
 			eventually(t, w.db, 1, "SELECT count(*) FROM audit.events")
 			w.do("backfill", "copied 1 event")
-			w.do("--require-audit", "deleted 1 event")
+			w.shell("outbox archive", "deleted 1 event")
 		},
 	})
 }

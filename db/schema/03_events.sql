@@ -7,7 +7,7 @@ CREATE TABLE events.outbox_meta (
     namespace      UUID NOT NULL DEFAULT gen_random_uuid(),  -- public ids are derived from it
     adopted        BOOLEAN NOT NULL,  -- events.outbox existed before the rest of the schema
     adopted_up_to  BIGINT,            -- adopted dead letters have ids up to this one
-    production_endpoint  TEXT         -- set by `outbox protect`; workers wait on any other endpoint
+    production_endpoint  TEXT         -- on Neon, workers wait on any other endpoint
 );
 
 INSERT INTO events.outbox_meta (adopted)

@@ -23,22 +23,24 @@ CREATE TABLE events.outbox_period (
     unread          INT8MULTIRANGE NOT NULL,
     published_from  TIMESTAMPTZ NOT NULL,
     unpublished     INT8MULTIRANGE,   -- the unpublished ids when a standby brought a new subscriber
-    backlog_to      BIGINT,           -- the highest id at the start, if a drop began the period
+    backlog_to      BIGINT,           -- the highest id at a drop; only schema 28 reads it
     PRIMARY KEY (subscriber, number)
 );
 
--- Returns the subscribers that had yet to read an event when they dropped its type, and still wait
--- for it. Unlike later events of the type, such an event is protected from DELETE.
+-- Returns the subscribers whose periods wait for an event. Such an event is protected from DELETE.
 CREATE FUNCTION events.outbox_backlog(event_id BIGINT, event_type TEXT, published_at TIMESTAMPTZ)
 RETURNS TABLE (subscriber TEXT)
 LANGUAGE sql STABLE
 AS $$
     SELECT p.subscriber FROM events.outbox_period p
-    WHERE event_id <= p.backlog_to AND event_id <@ p.unread
-      AND COALESCE(published_at, 'infinity') >= p.published_from
-      AND (SELECT bool_and(t.name <> ALL (p.served)) FROM unnest(p.awaited || p.served) t (name)
-           WHERE event_type
-               LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%'))
+    WHERE event_id <@ p.unread AND COALESCE(published_at, 'infinity') >= p.published_from
+      AND EXISTS (SELECT FROM unnest(p.awaited) t (name) WHERE event_type
+          LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%') OFFSET 0)
+      AND NOT EXISTS (SELECT FROM unnest(p.served) t (name) WHERE event_type
+          LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%') OFFSET 0)
+      AND NOT EXISTS (SELECT FROM events.outbox_period l
+          WHERE l.subscriber = p.subscriber AND l.number > p.number AND event_id <@ l.unread
+            AND COALESCE(published_at, 'infinity') >= l.published_from OFFSET 0)
 $$;
 
 -- Begins the next period when a subscriber returns or changes its types, and lets it claim events

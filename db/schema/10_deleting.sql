@@ -1,12 +1,13 @@
 -- DELETING EVENTS
 
 -- Makes a DELETE skip these events, with one warning, unless it is part of an erasure:
---   - an event that is undelivered to a named group, or in the backlog of a dropped type
+--   - an event that is undelivered to a named group, or to a subscriber that is or was missing
+--   - an event that waits for a dropped type or for a standby
 --   - a published event or dead letter that is owed to any subscriber
 -- One statement checks all cases, because a failure turns a pending event into an owed one. A
 -- skipped dead letter becomes published, since the unnamed group has discarded it.
 --
--- An event that is merely pending for the unnamed group is not protected.
+-- An event that is merely pending for the unnamed group's running subscribers is not protected.
 --
 -- If another table is renamed to events.outbox, outbox_owed refers to the former table until
 -- `outbox migrate up` repairs it. A DELETE there would cascade to the owed rows, so the former
@@ -30,14 +31,16 @@ BEGIN
     IF current_setting('outbox.erasing', true) = 'on' THEN
         RETURN OLD;
     END IF;
-    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '')
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s
+                   WHERE (s.since < 'infinity' OR s.group_name <> ''))
        AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
     THEN
         RETURN OLD;
     END IF;
     IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
        OR EXISTS (SELECT FROM events.outbox_subscriber s
-           WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns)
+           WHERE (s.since < 'infinity' OR s.group_name <> '')
+             AND OLD.event_type LIKE ANY (s.patterns)
              AND COALESCE(OLD.published_at, 'infinity') >= s.since
              AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
                            WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)

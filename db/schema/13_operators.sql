@@ -58,6 +58,29 @@ CREATE TABLE events.outbox_discarded (
 );
 ALTER TABLE events.outbox_discarded REPLICA IDENTITY FULL; -- for a DELETE under a publication
 
+-- A branch on Neon begins with production's undelivered events. So an outbox belongs to the first
+-- endpoint on which a worker runs. That worker records it in outbox_meta.production_endpoint.
+--
+-- This table has a row once an operator has decided instead. A copy that was reset remembers
+-- production's endpoint here, in case production is restored from it. It is not a column of
+-- outbox_meta, because adding one would have to wait for all transactional handlers.
+CREATE TABLE events.outbox_endpoint (
+    singleton   BOOLEAN PRIMARY KEY DEFAULT true CHECK (singleton),
+    recordable  TEXT  -- the only endpoint that a worker may record; '' for none, and NULL for any
+);
+
+-- Records this server's endpoint as production's, unless that is decided already.
+CREATE FUNCTION events.outbox_record_endpoint() RETURNS VOID
+LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+    UPDATE events.outbox_meta SET production_endpoint = server
+    FROM current_setting('neon.endpoint_id', true) server
+    WHERE production_endpoint IS NULL AND server <> ''
+      AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable <> server)
+$$;
+REVOKE ALL ON FUNCTION events.outbox_record_endpoint() FROM PUBLIC;
+
 -- Each worker's host, process, version and current fault. See internal/group/presence. The rows
 -- only inform, because advisory locks alone decide who delivers. A row is valid while its session
 -- exists. A pooled worker renews expires_at instead.

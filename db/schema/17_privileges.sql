@@ -40,6 +40,7 @@ BEGIN
             ('events.outbox_subscriber', '{INSERT}', ARRAY[
                 workers_functions,
                 'EXECUTE ON FUNCTION events.outbox_settle, events.outbox_move_due',
+                'EXECUTE ON FUNCTION events.outbox_record_endpoint',
                 'UPDATE, DELETE ON events.outbox_subscriber',
                 'UPDATE (subscriber) ON events.outbox_receipt, events.outbox_attempt',
                 'SELECT ON events.outbox_action']),
@@ -68,6 +69,7 @@ BEGIN
     IF EXISTS (SELECT FROM pg_catalog.pg_auth_members WHERE roleid = 'pg_write_all_data'::regrole)
     THEN
         EXECUTE format('GRANT %s TO pg_write_all_data', workers_functions);
+        GRANT EXECUTE ON FUNCTION events.outbox_record_endpoint TO pg_write_all_data;
         -- outbox_move_due runs as the owner, so respect a database that restricts new functions.
         IF has_function_privilege('public', 'events.outbox_close_gate()', 'EXECUTE') THEN
             GRANT EXECUTE ON FUNCTION events.outbox_move_due TO pg_write_all_data;

@@ -2,6 +2,7 @@
 # job and shard. Give each group its own job. If a job has workers on several databases, give each
 # database its own value of shard. Only a group's leader exports the backlog, and the leader can
 # change, so the rules take the maximum of the replicas.
+# If a target has a label group of its own, Prometheus renames ours to exported_group.
 # runbook_url is a path in the repository: put the address of your copy in front.
 groups:
   - name: outbox-workers
@@ -9,8 +10,8 @@ groups:
       - alert: OutboxNobodyDelivers
         expr: | # a group that calls Drain may rest until its next run is overdue
           sum by (namespace, job, shard) (
-            (outbox_partitions * ignoring (group) group_left (group) outbox_group_info or ignoring (group) outbox_partitions)
-            unless on (namespace, job, shard, group) outbox_group_between_runs == 1
+            (outbox_partitions * ignoring (group, exported_group) group_left (group, exported_group) outbox_group_info or ignoring (group, exported_group) outbox_partitions)
+            unless on (namespace, job, shard, group, exported_group) outbox_group_between_runs == 1
           ) == 0
         for: 2m # a standby takes over within 30 s of silence
         labels:
@@ -19,6 +20,16 @@ groups:
           summary: '{{ $labels.job }}{{ with index $labels "shard" }}, shard {{ . }}{{ end }}: no worker delivers events'
           description: "Workers are there, and none delivers. Nothing is lost, and everything waits. Run: outbox status"
           runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
+
+      - alert: OutboxWaitsInCopy
+        expr: max by (namespace, job, shard) (outbox_in_copy) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.job }}{{ with index $labels "shard" }}, shard {{ . }}{{ end }}: workers wait in a copy of production'
+          description: "The outbox belongs to another Neon endpoint. If production has moved here, it needs outbox protect. A branch for tests needs outbox reset-copy, and a snapshot's preview neither. To tell which, run: outbox status"
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-copy-of-production
 
       - alert: OutboxMetricsAbsent
         expr: absent(outbox_partitions)
@@ -43,7 +54,7 @@ groups:
 
       - alert: OutboxManyOwners
         expr: | # each group has 64; a worker without outbox_group_info is in the unnamed group
-          sum by (namespace, job, shard, group) (outbox_partitions * ignoring (group) group_left (group) outbox_group_info or ignoring (group) outbox_partitions) > 64
+          sum by (namespace, job, shard, group, exported_group) (outbox_partitions * ignoring (group, exported_group) group_left (group, exported_group) outbox_group_info or ignoring (group, exported_group) outbox_partitions) > 64
         for: 5m # a session that hangs is ended after 30 s; more for longer are two databases
         labels:
           severity: critical
@@ -55,23 +66,23 @@ groups:
       # Every group reports these about all groups, so they also cover one that Prometheus does not scrape.
       - alert: OutboxGroupDown
         expr: | # a cron job with --next-run-within is down only when its next run is overdue
-          max by (namespace, job, shard, group) (outbox_group_partitions) < 64
-          unless max by (namespace, job, shard, group) (outbox_group_between_runs) == 1
+          max by (namespace, job, shard, group, exported_group) (outbox_group_partitions) < 64
+          unless max by (namespace, job, shard, group, exported_group) (outbox_group_between_runs) == 1
         for: 10m
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.job }}{{ with index $labels "shard" }}, shard {{ . }}{{ end }}: group {{ or (index $labels "group") "(unnamed)" }} has partitions without a worker'
+          summary: '{{ $labels.job }}{{ with index $labels "shard" }}, shard {{ . }}{{ end }}: group {{ or (index $labels "exported_group") (index $labels "group") "(unnamed)" }} has partitions without a worker'
           description: "Its events wait, and the archive cannot delete them. Run: outbox status"
           runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-group-is-down
 
       - alert: OutboxProgramsDiffer
-        expr: max by (namespace, job, shard, group) (outbox_group_differing_workers) > 0
+        expr: max by (namespace, job, shard, group, exported_group) (outbox_group_differing_workers) > 0
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.job }}{{ with index $labels "shard" }}, shard {{ . }}{{ end }}: another program stands by in group {{ or (index $labels "group") "(unnamed)" }}'
+          summary: '{{ $labels.job }}{{ with index $labels "shard" }}, shard {{ . }}{{ end }}: another program stands by in group {{ or (index $labels "exported_group") (index $labels "group") "(unnamed)" }}'
           description: "It gets no events. Run: outbox status"
           runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#programs-differ
 
@@ -87,7 +98,7 @@ groups:
           runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers
 
       - alert: OutboxNotRunning
-        expr: outbox_running == 0 unless ignoring (group) (outbox_group_between_runs == 1 and outbox_group_info)
+        expr: outbox_running == 0 unless ignoring (group, exported_group) (outbox_group_between_runs == 1 and outbox_group_info)
         for: 5m
         labels:
           severity: warning
@@ -182,6 +193,16 @@ groups:
           summary: '{{ $labels.job }}{{ with index $labels "shard" }}, shard {{ . }}{{ end }}: subscriber {{ $labels.subscriber }} is missing'
           description: "It is registered, and no worker has it. Run: outbox status"
           runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-subscriber-is-missing
+
+      - alert: OutboxWaitOutlivesRetention
+        expr: max by (namespace, job, shard) (outbox_expired_waiting_events) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.job }}{{ with index $labels "shard" }}, shard {{ . }}{{ end }}: events have waited for longer than the retention'
+          description: "The archive keeps them, so the table grows. Deploy their subscription, or end the wait with outbox group forget-standby or outbox subscriber forget. For the exact command, run: outbox status"
+          runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#events-wait-for-a-new-version
 
       - alert: OutboxReceiverAway
         expr: max by (namespace, job, shard, subscriber) (outbox_subscriber_away) == 1

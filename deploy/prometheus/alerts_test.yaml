@@ -575,3 +575,60 @@ tests:
               summary: 'billing: 100% of the deliveries of Paid to flaps fail'
               description: 'The events'' errors say why. Run: outbox events list --state retrying --type Paid'
               runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#one-aggregate-is-stuck
+
+  - name: a worker waits in a copy
+    interval: 1m
+    input_series:
+      - {series: 'outbox_in_copy{job="shop", instance="a:9090"}', values: '0x4 1x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OutboxWaitsInCopy}
+      - eval_time: 7m
+        alertname: OutboxWaitsInCopy
+        exp_alerts:
+          - exp_labels: {job: shop, severity: critical}
+            exp_annotations:
+              summary: "shop: workers wait in a copy of production"
+              description: "The outbox belongs to another Neon endpoint. If production has moved here, it needs outbox protect. A branch for tests needs outbox reset-copy, and a snapshot's preview neither. To tell which, run: outbox status"
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-copy-of-production
+
+  - name: a wait outlives the retention
+    interval: 1m
+    input_series:
+      - {series: 'outbox_expired_waiting_events{job="shop", instance="a:9090"}', values: '0x4 3x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OutboxWaitOutlivesRetention}
+      - eval_time: 6m
+        alertname: OutboxWaitOutlivesRetention
+        exp_alerts:
+          - exp_labels: {job: shop, severity: warning}
+            exp_annotations:
+              summary: "shop: events have waited for longer than the retention"
+              description: "The archive keeps them, so the table grows. Deploy their subscription, or end the wait with outbox group forget-standby or outbox subscriber forget. For the exact command, run: outbox status"
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#events-wait-for-a-new-version
+
+  - name: a target has a label group of its own
+    interval: 1m
+    input_series:
+      - {series: 'outbox_partitions{job="shop", instance="a:9090", group="eu"}', values: '0x30'}
+      - {series: 'outbox_group_info{job="shop", instance="a:9090", group="eu", exported_group="billing"}', values: '1x30'}
+      - {series: 'outbox_group_partitions{job="shop", instance="a:9090", group="eu", exported_group="billing"}', values: '64x30'}
+      - {series: 'outbox_group_partitions{job="shop", instance="a:9090", group="eu", exported_group="search"}', values: '0x30'}
+      - {series: 'outbox_group_partitions{job="shop", instance="a:9090", group="eu", exported_group="nightly"}', values: '0x30'}
+      - {series: 'outbox_group_between_runs{job="shop", instance="a:9090", group="eu", exported_group="nightly"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: OutboxGroupDown
+        exp_alerts:
+          - exp_labels: {job: shop, severity: critical, group: eu, exported_group: search}
+            exp_annotations:
+              summary: "shop: group search has partitions without a worker"
+              description: "Its events wait, and the archive cannot delete them. Run: outbox status"
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-group-is-down
+      - eval_time: 15m
+        alertname: OutboxNobodyDelivers
+        exp_alerts:
+          - exp_labels: {job: shop, severity: critical}
+            exp_annotations:
+              summary: "shop: no worker delivers events"
+              description: "Workers are there, and none delivers. Nothing is lost, and everything waits. Run: outbox status"
+              runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#nobody-delivers

@@ -37,12 +37,12 @@ SELECT (
 -- rule:pending
 -- Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
 WITH
--- named: the subscribers of named groups. Such a group is a worker program that tracks its own
--- progress, so it may still need an event that is published.
+-- named: the subscribers that may still need a published event. Those are the subscribers of named
+-- groups, which track their own progress, and those that are or were missing.
 named AS MATERIALIZED (
     SELECT u.name, u.patterns, u.since
     FROM events.outbox_subscriber u
-    WHERE u.group_name <> ''
+    WHERE u.since < 'infinity'
 ),
 -- range: the page. An old event has expired unless a subscriber still needs it. The trigger
 -- outbox_keep_owed applies the same rules.
@@ -69,11 +69,11 @@ range AS MATERIALIZED (
                     AND w.outbox_id < page.id
                 OFFSET 0
             )
-            -- It is not in the backlog of a dropped type.
+            -- It waits neither for a dropped type nor for a standby.
             AND NOT EXISTS (
                 SELECT FROM events.outbox_backlog(page.id, page.event_type, page.published_at)
             )
-            -- Every named group that wants the event has processed it.
+            -- Each of those subscribers that wants the event has processed it.
             AND NOT EXISTS (
                 SELECT FROM named s
                 WHERE page.event_type LIKE ANY (s.patterns)
@@ -113,6 +113,53 @@ SELECT
         ELSE ARRAY(SELECT l.id FROM locked l)
     END)::bigint[] AS expired
 FROM range r;
+
+-- name: ExpiredWaits :many
+-- Returns the waits that only a deploy or an operator ends, for the events of a page that have
+-- outlived the retention. A row stands for one event type that waits for one subscriber: `awaited`
+-- has the types of its periods, and is NULL if the subscriber is missing. `events` counts the
+-- distinct events of all rows. Without such a subscriber or period, the query reads no event.
+-- rule:pending
+-- Indexes: outbox_pkey, outbox_mark_pkey.
+WITH
+missing AS MATERIALIZED (
+    SELECT u.name, u.patterns, u.since
+    FROM events.outbox_subscriber u
+    WHERE u.missing_since IS NOT NULL
+),
+waits AS MATERIALIZED (
+    SELECT page.id, page.event_type, w.subscriber, w.is_missing
+    FROM (
+        SELECT o.id, o.event_type, o.occurred_at, o.published_at
+        FROM events.outbox o
+        WHERE o.id > sqlc.arg(after)::bigint
+            AND EXISTS (SELECT FROM missing UNION ALL SELECT FROM events.outbox_period)
+        ORDER BY o.id
+        LIMIT sqlc.arg(page_size)::bigint
+    ) page
+    CROSS JOIN LATERAL (
+        SELECT b.subscriber, false AS is_missing
+        FROM events.outbox_backlog(page.id, page.event_type, page.published_at) AS b (subscriber)
+        UNION ALL
+        SELECT s.name, true
+        FROM missing s
+        WHERE page.event_type LIKE ANY (s.patterns)
+            AND COALESCE(page.published_at, 'infinity') >= s.since
+            AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, page.id))
+    ) w
+    WHERE COALESCE(page.published_at, page.occurred_at)
+        < now() - sqlc.arg(retention_us)::bigint * interval '1 microsecond'
+)
+SELECT
+    w.subscriber::text AS subscriber,
+    w.event_type::text AS event_type,
+    COALESCE(max(p.group_name), '')::text AS group_name,
+    array_agg(t.name) FILTER (WHERE t.name IS NOT NULL)::text[] AS awaited,
+    (SELECT count(DISTINCT a.id) FROM waits a) AS events
+FROM (SELECT DISTINCT d.subscriber, d.event_type, d.is_missing FROM waits d) w
+LEFT JOIN events.outbox_period p ON p.subscriber = w.subscriber AND NOT w.is_missing
+LEFT JOIN unnest(p.awaited) AS t (name) ON true
+GROUP BY w.subscriber, w.event_type, w.is_missing;
 
 -- name: DeletePublished :execrows
 -- Deletes the given events if they are published. The (SELECT) hides the array's length from the

@@ -90,3 +90,15 @@ INSERT INTO events.outbox_meta (adopted)
 VALUES (true)
 ON CONFLICT (singleton) DO UPDATE
 SET namespace = EXCLUDED.namespace;
+
+-- name: ReleaseCopy :exec
+-- Lets the copy's workers deliver, without recording its endpoint as production's.
+WITH decided AS (
+    INSERT INTO events.outbox_endpoint AS e (recordable)
+    VALUES (COALESCE((SELECT m.production_endpoint FROM events.outbox_meta m), ''))
+    ON CONFLICT (singleton) DO UPDATE
+    SET recordable = COALESCE(NULLIF(EXCLUDED.recordable, ''), e.recordable, '')
+)
+UPDATE events.outbox_meta
+SET production_endpoint = NULL
+WHERE singleton;

@@ -84,14 +84,23 @@ SELECT COALESCE(
 )::boolean;
 
 -- name: Endpoints :one
--- Returns the Neon endpoint that an operator has declared to be production, and the server's own.
--- Either can be ''.
+-- Returns production's Neon endpoint, and the server's own. Either can be ''.
 SELECT
     COALESCE((SELECT m.production_endpoint FROM events.outbox_meta m), '')::text AS production,
     COALESCE(current_setting('neon.endpoint_id', true), '')::text AS server;
 
+-- name: RecordEndpoint :exec
+-- Records the server's endpoint as production's, unless that is decided already.
+SELECT events.outbox_record_endpoint();
+
 -- name: DeclareProduction :execrows
--- Stores production's endpoint. An empty one takes the declaration back.
+-- Stores production's endpoint. An empty one takes the record back. No worker records another,
+-- unless the outbox has left Neon and returns.
+WITH decided AS (
+    INSERT INTO events.outbox_endpoint (recordable)
+    VALUES (CASE WHEN current_setting('neon.endpoint_id', true) <> '' THEN '' END)
+    ON CONFLICT (singleton) DO UPDATE SET recordable = EXCLUDED.recordable
+)
 UPDATE events.outbox_meta
 SET production_endpoint = NULLIF(sqlc.arg(endpoint)::text, '')
 WHERE singleton;

@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 )
 
 // File is an archive file that is open for appending. It is not safe for concurrent use.
@@ -93,8 +94,8 @@ func (f *File) lockAndCheck() error {
 		f.created = false
 		return err
 	}
-	if f.created {
-		syncDirectory(filepath.Dir(f.file.Name()))
+	if err := syncDirectory(f.file.Name()); err != nil {
+		return withoutPath(err)
 	}
 	return f.findEnd()
 }
@@ -234,13 +235,23 @@ func withoutPath(err error) error {
 	return err
 }
 
-// syncDirectory makes a new directory entry survive a machine crash. It ignores errors, because
-// some systems cannot sync a directory.
-func syncDirectory(path string) {
-	if dir, err := os.Open(path); err == nil {
-		_ = dir.Sync()
-		_ = dir.Close()
+// syncDirectory makes the file's directory entry survive a machine crash, even if another program
+// has just created it. Windows and some file systems cannot sync a directory, and need not.
+func syncDirectory(file string) error {
+	file, err := filepath.EvalSymlinks(file)
+	if err != nil || runtime.GOOS == "windows" {
+		return err
 	}
+	dir, err := os.Open(filepath.Dir(file))
+	if err != nil {
+		return fmt.Errorf("its directory cannot be synced: %w", withoutPath(err))
+	}
+	defer dir.Close()
+	err = dir.Sync()
+	if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) {
+		return nil
+	}
+	return err
 }
 
 // contentError returns the error for a file that has unexpected content at offset.

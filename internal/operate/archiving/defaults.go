@@ -1,5 +1,5 @@
-// Package archiving holds the defaults of admin.ArchiveOptions, which the worker and the command
-// need too.
+// Package archiving holds what admin.Archive shares with the worker and the command: its defaults,
+// and the search for old events that still wait.
 package archiving
 
 import "time"

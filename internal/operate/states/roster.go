@@ -145,8 +145,8 @@ func (r *Roster) IsOnlySubscriber(name string) bool {
 // usesEventRow reports whether the retry columns of events.outbox apply to the subscriber.
 func (m *Member) usesEventRow() bool { return m.Registered && m.GroupName == "" && !m.Missing }
 
-// IsFormer reports whether the subscriber is missing from the unnamed group. Neither published_at
-// nor the archive waits for such a subscriber.
+// IsFormer reports whether the subscriber is missing from the unnamed group. The archive waits for
+// such a subscriber, but published_at does not.
 func (m *Member) IsFormer() bool { return m.GroupName == "" && m.Missing }
 
 // needsMark reports whether an event stays outstanding until the subscriber sets its bit in

@@ -119,10 +119,7 @@ func ProblemOf(err error) (p Problem, ok bool) {
 func (p Problem) isFault() bool { return !p.deliberate }
 
 // mayMissEvents reports whether the problem concerns a subscriber whose events may not be kept.
-func (p Problem) mayMissEvents() bool {
-	leftUnnamedGroup := p.Kind == ProblemMissing && p.Group == ""
-	return p.Kind == ProblemDiffering || leftUnnamedGroup
-}
+func (p Problem) mayMissEvents() bool { return p.Kind == ProblemDiffering }
 
 // setHolds records that the problem blocks n events.
 func (p *Problem) setHolds(n states.Number) {

@@ -29,8 +29,8 @@ func TestCopyOfProduction(t *testing.T) {
 		"production is named": {
 			given{endpoints("ep-a", "ep-a")}, noProblem, says{"well: Healthy", `"ep-a" is the protected production`},
 		},
-		"an unprotected endpoint is named": {
-			given{endpoints("", "ep-a")}, noProblem, says{"well: Healthy", `"ep-a" is not protected`},
+		"an endpoint without a record needs no command": {
+			given{endpoints("", "ep-a")}, noProblem, says{"well: Healthy", "!protect"},
 		},
 	}.check(t)
 }

@@ -79,19 +79,19 @@ func (f *facts) awaitedProblems(g *Group) []Problem {
 			Subscriber: awaited.Subscriber,
 			Events:     awaited.Events.N,
 			Title:      title,
-			Text: fmt.Sprintf(cause+"Events since then delay neither published_at nor the archive.",
+			Text: fmt.Sprintf(cause+"The archive keeps the events for as long as they wait.",
 				words.Clock(awaited.Since, f.At), strings.Join(awaited.Types, ", ")),
 			Remedies: []Remedy{
 				thenCheck("Deploy a version with that subscription, which then gets the events"),
-				{"If no such version will come, drop the events", awaited.forgetCommand(g.Name)},
+				{"If no such version will come, drop the events", awaited.ForgetCommand(g.Name)},
 			},
 		})
 	}
 	return problems
 }
 
-// forgetCommand returns the command that ends this wait, and no other.
-func (a Awaited) forgetCommand(group string) string {
+// ForgetCommand returns the command that ends this wait, and no other.
+func (a Awaited) ForgetCommand(group string) string {
 	command := "outbox group forget-standby " + cmp.Or(group, "''") + " --subscriber " + words.Shell(a.Subscriber)
 	for _, eventType := range a.Types {
 		command += " --type " + words.Shell(eventType)

@@ -140,8 +140,8 @@ func TestMissingSubscriber(t *testing.T) {
 				"1. Start its program again", "2. …`outbox subscriber forget shop/mail`",
 			},
 		},
-		"the unnamed group does not keep them": {
-			given{unnamedGroup, missing}, "missing", says{"the events that the archive has left", "!Nothing is lost"},
+		"the unnamed group keeps them too": {
+			given{unnamedGroup, missing}, "missing", says{"the archive cannot delete them", "!published_at", "Nothing is lost"},
 		},
 		"the time is given if it is known": {
 			given{missing, sinceEleven}, "missing", says{"since 11:00:00"},

@@ -211,9 +211,9 @@ func (f *facts) nextRunNote(g *Group) string {
 	return fmt.Sprintf(" The next run of %s %s due by %s.", g.displayName(), verb, words.Clock(g.lastRun.NextBy, f.At))
 }
 
-// retentionNote explains what happens to the events that a named group is not receiving.
+// retentionNote explains what happens to the events that a group is not receiving.
 func (g *Group) retentionNote() string {
-	if g.gatesPublishedAt {
+	if g.gatesPublishedAt && g.Name != "" {
 		return "Its events are kept. They get no published_at, and the archive cannot delete them."
 	}
 	return "Its events are kept, and the archive cannot delete them."
@@ -278,11 +278,7 @@ func (f *facts) missingProblem(s *SubscriberStatus) Problem {
 	if since := pgvalue.FiniteOrNil(f.Member(s.Name).MissingSince); since != nil {
 		text = "No worker has had this subscriber since " + words.Clock(*since, f.At)
 	}
-	if s.Group == "" {
-		text += ". If it returns, it gets the events that the archive has left."
-	} else {
-		text += ". " + g.retentionNote()
-	}
+	text += ". " + g.retentionNote()
 
 	if len(g.Differing) > 0 {
 		return f.subscriberProblem(s, ProblemMissing, "is missing", text+" The program that stands by may have it.")

@@ -18,7 +18,7 @@ import (
 // subscriber that waits for both reasons has one Awaited for each.
 //
 // The matching events are delivered when a replica with the subscription takes over. Until then,
-// the subscription does not keep them from being marked as published or archived.
+// they can be marked as published, but the archive keeps them.
 type Awaited struct {
 	Subscriber string        // the subscriber's name
 	Types      []string      // the event types that the active workers skip

@@ -14,7 +14,7 @@ WITH
 named AS MATERIALIZED (
     SELECT u.name, u.patterns, u.since
     FROM events.outbox_subscriber u
-    WHERE u.group_name <> ''
+    WHERE u.since < 'infinity'
 ),
 range AS MATERIALIZED (
     SELECT
@@ -39,11 +39,11 @@ range AS MATERIALIZED (
                     AND w.outbox_id < page.id
                 OFFSET 0
             )
-            -- It is not in the backlog of a dropped type.
+            -- It waits neither for a dropped type nor for a standby.
             AND NOT EXISTS (
                 SELECT FROM events.outbox_backlog(page.id, page.event_type, page.published_at)
             )
-            -- Every named group that wants the event has processed it.
+            -- Each of those subscribers that wants the event has processed it.
             AND NOT EXISTS (
                 SELECT FROM named s
                 WHERE page.event_type LIKE ANY (s.patterns)
@@ -113,8 +113,8 @@ type ArchiveRangeRow struct {
 // OFFSET 0 forces an index lookup for each event, instead of a scan of all of events.outbox_owed.
 // rule:pending
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
-// named: the subscribers of named groups. Such a group is a worker program that tracks its own
-// progress, so it may still need an event that is published.
+// named: the subscribers that may still need a published event. Those are the subscribers of named
+// groups, which track their own progress, and those that are or were missing.
 // range: the page. An old event has expired unless a subscriber still needs it. The trigger
 // outbox_keep_owed applies the same rules.
 // locked: locks the expired events. A dry run never evaluates this CTE.
@@ -151,6 +151,94 @@ func (q *Queries) DeletePublished(ctx context.Context, ids []int64) (int64, erro
 		return 0, err
 	}
 	return result.RowsAffected(), nil
+}
+
+const ExpiredWaits = `-- name: ExpiredWaits :many
+WITH
+missing AS MATERIALIZED (
+    SELECT u.name, u.patterns, u.since
+    FROM events.outbox_subscriber u
+    WHERE u.missing_since IS NOT NULL
+),
+waits AS MATERIALIZED (
+    SELECT page.id, page.event_type, w.subscriber, w.is_missing
+    FROM (
+        SELECT o.id, o.event_type, o.occurred_at, o.published_at
+        FROM events.outbox o
+        WHERE o.id > $1::bigint
+            AND EXISTS (SELECT FROM missing UNION ALL SELECT FROM events.outbox_period)
+        ORDER BY o.id
+        LIMIT $2::bigint
+    ) page
+    CROSS JOIN LATERAL (
+        SELECT b.subscriber, false AS is_missing
+        FROM events.outbox_backlog(page.id, page.event_type, page.published_at) AS b (subscriber)
+        UNION ALL
+        SELECT s.name, true
+        FROM missing s
+        WHERE page.event_type LIKE ANY (s.patterns)
+            AND COALESCE(page.published_at, 'infinity') >= s.since
+            AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, page.id))
+    ) w
+    WHERE COALESCE(page.published_at, page.occurred_at)
+        < now() - $3::bigint * interval '1 microsecond'
+)
+SELECT
+    w.subscriber::text AS subscriber,
+    w.event_type::text AS event_type,
+    COALESCE(max(p.group_name), '')::text AS group_name,
+    array_agg(t.name) FILTER (WHERE t.name IS NOT NULL)::text[] AS awaited,
+    (SELECT count(DISTINCT a.id) FROM waits a) AS events
+FROM (SELECT DISTINCT d.subscriber, d.event_type, d.is_missing FROM waits d) w
+LEFT JOIN events.outbox_period p ON p.subscriber = w.subscriber AND NOT w.is_missing
+LEFT JOIN unnest(p.awaited) AS t (name) ON true
+GROUP BY w.subscriber, w.event_type, w.is_missing
+`
+
+type ExpiredWaitsParams struct {
+	After       int64
+	PageSize    int64
+	RetentionUs int64
+}
+
+type ExpiredWaitsRow struct {
+	Subscriber string
+	EventType  string
+	GroupName  string
+	Awaited    []string
+	Events     int64
+}
+
+// Returns the waits that only a deploy or an operator ends, for the events of a page that have
+// outlived the retention. A row stands for one event type that waits for one subscriber: `awaited`
+// has the types of its periods, and is NULL if the subscriber is missing. `events` counts the
+// distinct events of all rows. Without such a subscriber or period, the query reads no event.
+// rule:pending
+// Indexes: outbox_pkey, outbox_mark_pkey.
+func (q *Queries) ExpiredWaits(ctx context.Context, arg ExpiredWaitsParams) ([]ExpiredWaitsRow, error) {
+	rows, err := q.db.Query(ctx, ExpiredWaits, arg.After, arg.PageSize, arg.RetentionUs)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []ExpiredWaitsRow{}
+	for rows.Next() {
+		var i ExpiredWaitsRow
+		if err := rows.Scan(
+			&i.Subscriber,
+			&i.EventType,
+			&i.GroupName,
+			&i.Awaited,
+			&i.Events,
+		); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
 }
 
 const TryArchive = `-- name: TryArchive :one

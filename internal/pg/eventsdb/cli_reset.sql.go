@@ -59,6 +59,24 @@ func (q *Queries) EmptyRoster(ctx context.Context) error {
 	return err
 }
 
+const ReleaseCopy = `-- name: ReleaseCopy :exec
+WITH decided AS (
+    INSERT INTO events.outbox_endpoint AS e (recordable)
+    VALUES (COALESCE((SELECT m.production_endpoint FROM events.outbox_meta m), ''))
+    ON CONFLICT (singleton) DO UPDATE
+    SET recordable = COALESCE(NULLIF(EXCLUDED.recordable, ''), e.recordable, '')
+)
+UPDATE events.outbox_meta
+SET production_endpoint = NULL
+WHERE singleton
+`
+
+// Lets the copy's workers deliver, without recording its endpoint as production's.
+func (q *Queries) ReleaseCopy(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, ReleaseCopy)
+	return err
+}
+
 const SignsOfUse = `-- name: SignsOfUse :one
 
 WITH writers AS MATERIALIZED (

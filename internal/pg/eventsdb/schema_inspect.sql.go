@@ -116,6 +116,11 @@ FROM (
             has_function_privilege('events.outbox_close_gate()', 'EXECUTE')
         ),
         (
+            'EXECUTE ON FUNCTION events.outbox_record_endpoint',
+            COALESCE(current_setting('neon.endpoint_id', true), '') = ''
+                OR has_function_privilege(to_regproc('events.outbox_record_endpoint'), 'EXECUTE')
+        ),
+        (
             'DELETE ON events.outbox',
             NOT $2::boolean OR has_table_privilege('events.outbox', 'DELETE')
         ),

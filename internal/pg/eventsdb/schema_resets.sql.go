@@ -54,12 +54,18 @@ func (q *Queries) CanAddNamespace(ctx context.Context) (bool, error) {
 }
 
 const DeclareProduction = `-- name: DeclareProduction :execrows
+WITH decided AS (
+    INSERT INTO events.outbox_endpoint (recordable)
+    VALUES (CASE WHEN current_setting('neon.endpoint_id', true) <> '' THEN '' END)
+    ON CONFLICT (singleton) DO UPDATE SET recordable = EXCLUDED.recordable
+)
 UPDATE events.outbox_meta
 SET production_endpoint = NULLIF($1::text, '')
 WHERE singleton
 `
 
-// Stores production's endpoint. An empty one takes the declaration back.
+// Stores production's endpoint. An empty one takes the record back. No worker records another,
+// unless the outbox has left Neon and returns.
 func (q *Queries) DeclareProduction(ctx context.Context, endpoint string) (int64, error) {
 	result, err := q.db.Exec(ctx, DeclareProduction, endpoint)
 	if err != nil {
@@ -79,8 +85,7 @@ type EndpointsRow struct {
 	Server     string
 }
 
-// Returns the Neon endpoint that an operator has declared to be production, and the server's own.
-// Either can be ”.
+// Returns production's Neon endpoint, and the server's own. Either can be ”.
 func (q *Queries) Endpoints(ctx context.Context) (EndpointsRow, error) {
 	row := q.db.QueryRow(ctx, Endpoints)
 	var i EndpointsRow
@@ -123,6 +128,16 @@ func (q *Queries) OutboxIdentity(ctx context.Context) (OutboxIdentityRow, error)
 	var i OutboxIdentityRow
 	err := row.Scan(&i.Namespace, &i.TableOid)
 	return i, err
+}
+
+const RecordEndpoint = `-- name: RecordEndpoint :exec
+SELECT events.outbox_record_endpoint()
+`
+
+// Records the server's endpoint as production's, unless that is decided already.
+func (q *Queries) RecordEndpoint(ctx context.Context) error {
+	_, err := q.db.Exec(ctx, RecordEndpoint)
+	return err
 }
 
 const RestoreSigns = `-- name: RestoreSigns :one

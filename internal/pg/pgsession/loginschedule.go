@@ -3,8 +3,7 @@ package pgsession
 import "time"
 
 // earlyLoginTries are the times after the first rejection at which a login is tried again. With
-// loginInterval, that makes eight tries in five minutes. Supabase's pooler blocks an IP address
-// after ten.
+// loginInterval, that makes eight tries in five minutes.
 var earlyLoginTries = []time.Duration{time.Second, 6 * time.Second, 26 * time.Second}
 
 const (

@@ -8,19 +8,20 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// ErrCopy means that `outbox protect` has declared another Neon endpoint to be production.
+// ErrCopy means that the outbox belongs to another Neon endpoint.
 var ErrCopy = errors.New("this database is a copy of production, so its events are not delivered")
 
 // ResetCommand unblocks the workers of a copy, by deleting its events.
 const ResetCommand = "outbox reset-copy --database-url URL"
 
-// Protection says whether a database is production or a copy of it.
+// Protection says whether a database is production or a copy of it. An outbox belongs to the first
+// Neon endpoint on which a worker runs, unless `outbox protect` has declared another.
 type Protection struct {
-	Production string // the Neon endpoint that `outbox protect` has declared, or ""
+	Production string // the endpoint that the outbox belongs to, or ""
 	Server     string // this server's endpoint, or "" outside Neon
 }
 
-// ReadProtection reads the declaration and the server's endpoint.
+// ReadProtection reads production's endpoint and the server's.
 func ReadProtection(ctx context.Context, q *eventsdb.Queries) (Protection, error) {
 	endpoints, err := q.Endpoints(ctx)
 	if err != nil {
@@ -29,13 +30,13 @@ func ReadProtection(ctx context.Context, q *eventsdb.Queries) (Protection, error
 	return Protection(endpoints), nil
 }
 
-// IsProduction reports whether the server is the declared endpoint.
+// IsProduction reports whether the server is production's endpoint.
 func (p Protection) IsProduction() bool { return p.Production != "" && p.Production == p.Server }
 
-// IsCopy reports whether production is declared, and the server is not that endpoint.
+// IsCopy reports whether production's endpoint is known, and the server is another.
 func (p Protection) IsCopy() bool { return p.Production != "" && p.Production != p.Server }
 
-// String describes the protection. It returns "" for an undeclared database outside Neon.
+// String describes the protection. It returns "" if production's endpoint is not known.
 func (p Protection) String() string {
 	switch {
 	case p.IsProduction():
@@ -44,9 +45,6 @@ func (p Protection) String() string {
 		return fmt.Sprintf("Neon endpoint %q is production, and this server is not on Neon", p.Production)
 	case p.IsCopy():
 		return fmt.Sprintf("Neon endpoint %q is production, and this is %q", p.Production, p.Server)
-	case p.Server != "":
-		return fmt.Sprintf("Neon endpoint %q is not protected: if it is production, run `outbox protect`, "+
-			"so that its branches do not deliver its events", p.Server)
 	}
 	return ""
 }
@@ -59,20 +57,18 @@ func (p Protection) MoveCommand() string {
 	return "outbox protect"
 }
 
+// Advice gives both ways out of a copy, and says how to tell which one applies.
+func (p Protection) Advice() string {
+	return fmt.Sprintf("if production's services still connect to %q, this is a copy for tests: run `%s`, which deletes its events; "+
+		"if they connect here, production has moved: run `%s`; "+
+		"in a snapshot's preview that will become production, run neither, and finalize the restore",
+		p.Production, ResetCommand, p.MoveCommand())
+}
+
 // Err returns [ErrCopy] with advice in a copy, and otherwise nil.
 func (p Protection) Err() error {
 	if !p.IsCopy() {
 		return nil
 	}
-	return fmt.Errorf("%w: %s; if production has moved here, run `%s`; in a copy for tests, run `%s`, which deletes its events",
-		ErrCopy, p, p.MoveCommand(), ResetCommand)
-}
-
-// CheckEndpoint returns [ErrCopy] if production is declared, and the server is not that endpoint.
-func CheckEndpoint(ctx context.Context, q *eventsdb.Queries) error {
-	protection, err := ReadProtection(ctx, q)
-	if err != nil {
-		return err
-	}
-	return protection.Err()
+	return fmt.Errorf("%w: %s; %s", ErrCopy, p, p.Advice())
 }

@@ -138,9 +138,13 @@ func (d Difference) Name() string {
 	return d.Want.Kind + " " + d.Want.Name + " of events." + d.Want.Relation
 }
 
-// StopsWorkers reports whether the difference keeps workers from running. Other differences only
-// delay events or weaken a guarantee.
+// StopsWorkers reports whether the difference keeps workers from running. That includes the
+// triggers without which a deploy or a takeover could lose or repeat events. Other differences only
+// delay events, or concern publishers, whom a worker's refusal would not stop.
 func (d Difference) StopsWorkers() bool {
+	if d.Want.Kind == KindTrigger {
+		return d.Want.Relation == "outbox_subscriber" || d.Want.Relation == "outbox_receipt" || d.Want.Name == "outbox_check_owed"
+	}
 	if d.State != Missing {
 		return false
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/internal/operate/archiving"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -22,14 +23,14 @@ const (
 	Grace = 7 * 24 * time.Hour
 )
 
-// Overdue reports whether an archive with the Retention and Allow of o would delete an event that
-// has outlived the retention by more than [Grace]. It uses the archive's own query, so an event
-// that must be kept never counts. It changes nothing, and locks no row.
-func Overdue(ctx context.Context, db admin.DB, o admin.ArchiveOptions) (overdue bool, err error) {
+// Overdue reports whether an archive would delete an event that has outlived the retention by more
+// than [Grace]. It uses the archive's own queries, so an event that must be kept never counts. It
+// changes nothing, and locks no row.
+func Overdue(ctx context.Context, db admin.DB, retention time.Duration) (overdue bool, err error) {
 	page := eventsdb.ArchiveRangeParams{
 		OnlyLook:    true,
 		After:       math.MinInt64,
-		RetentionUs: cmp.Or(o.Retention, archiving.DefaultRetention).Microseconds() + Grace.Microseconds(),
+		RetentionUs: cmp.Or(retention, archiving.DefaultRetention).Microseconds() + Grace.Microseconds(),
 		PageSize:    archiving.DefaultBatchSize,
 	}
 	err = pgsession.Within(ctx, db, pgsession.Writing, func(tx pgx.Tx) error {
@@ -45,8 +46,8 @@ func Overdue(ctx context.Context, db admin.DB, o admin.ArchiveOptions) (overdue 
 				return err
 			}
 			deletable := found.Expired
-			if o.Allow != nil && len(deletable) > 0 {
-				deletable, err = o.Allow(ctx, tx, deletable)
+			if len(deletable) > 0 && audit.Check(ctx, tx, false, true) == nil {
+				deletable, err = audit.Recorded(ctx, tx, deletable)
 				if err != nil {
 					return err
 				}

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
@@ -35,24 +34,23 @@ func TestOverdue(t *testing.T) {
 			SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, 0 FROM events.outbox;`
 	)
 	old := published(3, 90)
-	audited := admin.ArchiveOptions{Allow: audit.Recorded}
 	db := pgtest.Database(t)
 	for name, tt := range map[string]struct {
-		setUp   string
-		options admin.ArchiveOptions
-		want    bool
+		setUp     string
+		retention time.Duration
+		want      bool
 	}{
 		"no events":                {},
 		"within the grace":         {setUp: published(1, 36)},
 		"after the grace":          {setUp: published(1, 38), want: true},
-		"a short retention":        {setUp: published(1, 8), options: admin.ArchiveOptions{Retention: time.Hour}, want: true},
-		"the longest retention":    {setUp: old, options: admin.ArchiveOptions{Retention: math.MaxInt64}},
+		"a short retention":        {setUp: published(1, 8), retention: time.Hour, want: true},
+		"the longest retention":    {setUp: old, retention: math.MaxInt64},
 		"dead letters":             {setUp: old + dead},
 		"a replay":                 {setUp: old + replayed},
 		"a group that is behind":   {setUp: old + behind},
 		"pending events":           {setUp: pending},
-		"no copy in the audit":     {setUp: old + audit.SQL(), options: audited},
-		"a copy in the audit":      {setUp: old + audit.SQL() + copied, options: audited, want: true},
+		"no copy in the audit":     {setUp: old + audit.SQL()},
+		"a copy in the audit":      {setUp: old + audit.SQL() + copied, want: true},
 		"behind many dead letters": {setUp: published(1001, 90) + dead + old, want: true},
 		"beyond the sample":        {setUp: published(Sample, -1) + old},
 	} {
@@ -62,7 +60,7 @@ func TestOverdue(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		got, err := Overdue(t.Context(), tx, tt.options)
+		got, err := Overdue(t.Context(), tx, tt.retention)
 		if got != tt.want || err != nil {
 			t.Errorf("%s: Overdue = %t, %v, want %t", name, got, err, tt.want)
 		}

@@ -15,11 +15,11 @@ import (
 
 // Obstacle is a property of the server or the role that silently hinders a worker.
 type Obstacle struct {
-	Name  string // the name of the log event
+	Name  string // the name of the log event, if there is one
 	Check string // the `outbox doctor` check that reports the obstacle
 	Text  string // the description
 	Do    string // the SQL that resolves or diagnoses the obstacle
-	Stops bool   // true if a worker cannot deliver at all
+	Stops bool   // true if a worker would miss events, or lose its protections
 }
 
 // notifyQueueThreshold is the fill ratio at which the notification queue becomes an obstacle.
@@ -42,7 +42,7 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries, includeWorkers bool) (l
 		list = append(list, Obstacle{
 			Name:  "row_security",
 			Check: "privileges",
-			Stops: t.Closed,
+			Stops: true,
 			Text:  fmt.Sprintf("row-level security %s rows of events.%s from role %s", verb, t.Name, role),
 			Do:    fmt.Sprintf("CREATE POLICY %[2]s ON events.%[1]s TO %[2]s USING (true);", t.Name, role),
 		})
@@ -71,8 +71,8 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries, includeWorkers bool) (l
 	}
 	if s.TriggersOff {
 		list = append(list, Obstacle{
-			Name:  "triggers_off",
 			Check: "schema",
+			Stops: true,
 			Text:  pgsession.ErrTriggersOff.Error(),
 			Do:    fmt.Sprintf("ALTER DATABASE %s SET session_replication_role = origin;", pgx.Identifier{s.Database}.Sanitize()),
 		})
@@ -88,13 +88,16 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries, includeWorkers bool) (l
 	return list, nil
 }
 
-// CheckObstacles returns an error for the first obstacle that prevents delivery, and logs the
+// CheckObstacles returns an error for the first obstacle that stops workers, and logs the
 // obstacles before it as warnings.
 func CheckObstacles(ctx context.Context, q *eventsdb.Queries, log zerolog.Logger) error {
 	list, err := Obstacles(ctx, q, false)
 	for _, o := range list {
-		if o.Stops {
+		if o.Stops && o.Check == "privileges" {
 			return fmt.Errorf("%w: %s; as the owner of the schema, run %s", audit.ErrPrivileges, o.Text, o.Do)
+		}
+		if o.Stops {
+			return fmt.Errorf("%s: run %s", o.Text, o.Do)
 		}
 		log.Warn().Str("do", o.Do).Msg(o.Name + ": " + o.Text)
 	}

@@ -45,7 +45,7 @@ type Facts struct {
 }
 
 // Check returns an error, with advice, if a worker cannot run on the database. It logs a warning
-// for each setting that weakens a guarantee.
+// for each setting that can delay events.
 func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger) (f Facts, err error) {
 	defer func() {
 		if errtext.SQLState(err) == errtext.InsufficientPrivilege {
@@ -81,6 +81,10 @@ func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger)
 			if err != nil {
 				return err
 			}
+			if ids.Cache > 1 {
+				return fmt.Errorf("sessions cache %d ids at a time, which would reorder events: run ALTER SEQUENCE %s CACHE 1",
+					ids.Cache, ids.Name)
+			}
 			if err := checkGrants(ctx, q, ids.Name, needs); err != nil {
 				return err
 			}
@@ -109,7 +113,7 @@ func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger)
 			return f, err
 		}
 	}
-	warnAboutSettings(facts, ids, notifyMode, log)
+	warnAboutSettings(facts, notifyMode, log)
 	if protection.IsCopy() {
 		log.Warn().Err(protection.Err()).Msg("copy_of_production: a worker would start, and then wait")
 	}
@@ -267,12 +271,8 @@ func checkMarks(ctx context.Context, q *eventsdb.Queries, sequence string) error
 	return nil
 }
 
-// warnAboutSettings logs the settings that weaken a guarantee.
-func warnAboutSettings(facts eventsdb.SchemaFactsRow, ids eventsdb.IDSequenceRow, mode string, log zerolog.Logger) {
-	if ids.Cache > 1 {
-		log.Warn().Int64("cache", ids.Cache).
-			Msg("sequence_cache: ids are allocated ahead of their transaction, so order within an aggregate is not guaranteed; ALTER SEQUENCE … CACHE 1")
-	}
+// warnAboutSettings logs the settings that concern notifications.
+func warnAboutSettings(facts eventsdb.SchemaFactsRow, mode string, log zerolog.Logger) {
 	switch {
 	case mode == "off", mode == schema.Missing:
 		log.Warn().Msg("notify_off: events are found by polling")

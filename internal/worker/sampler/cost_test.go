@@ -2,6 +2,7 @@ package sampler
 
 import (
 	"testing"
+	"time"
 
 	"github.com/outbox/outbox/internal/lab/testrig/backlogs"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
@@ -15,7 +16,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 func secondSample(t *testing.T, db *pgtest.DB, group, change string) traffic.Reading {
 	t.Helper()
 	pool, meter := backlogs.MeteredPool(t, db)
-	count := counter(pool, group)
+	count := counter(pool, group, 0)
 	for _, sql := range []string{"", change} {
 		db.Exec(t, sql)
 		meter.Reset()
@@ -50,5 +51,25 @@ func TestSampleDownloadsNoBacklog(t *testing.T) {
 				t.Errorf("want at most 5,400 bytes, got\n%s", got)
 			}
 		})
+	}
+}
+
+func TestSampleCountsWaitsThatOutliveTheRetention(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.Exec(t, `INSERT INTO events.outbox_subscriber (name, types, patterns, since, missing_since)
+		VALUES ('ledger', '{Paid}', '{Paid}', '2001-01-01', now());
+		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+		SELECT 'order', md5('')::uuid, type, '{}', now() - days * interval '1 day'
+		FROM unnest('{Paid, Placed}'::text[]) type, unnest('{1, 8, 31}'::int[]) days`)
+	const day = 24 * time.Hour
+	for retention, want := range map[time.Duration]int64{0: 1, 7 * day: 2, 90 * day: 0} {
+		count := counter(db.Pool, "billing", retention)
+		for range 2 { // The second sample repeats the first one's result.
+			got, err := count(t.Context())
+			if err != nil || got.ExpiredWaiting != want {
+				t.Errorf("with a retention of %s: got %d (%v), want %d", retention, got.ExpiredWaiting, err, want)
+			}
+		}
 	}
 }

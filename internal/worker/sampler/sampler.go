@@ -2,16 +2,21 @@
 package sampler
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/operate/archiving"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/delta"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/worker/daily"
 )
 
 // sampleTimeout limits one count of the backlog.
@@ -26,11 +31,18 @@ type sampler struct {
 }
 
 // Run passes the backlog of group to sampled once per interval while isLeader returns true, until
-// ctx is done.
-func Run(ctx context.Context, pool pgsession.Pool, group string, interval time.Duration, isLeader func() bool, sampled func(admin.Backlog, error)) {
-	s := sampler{interval: interval, isLeader: isLeader, count: counter(pool, group), sampled: sampled}
+// ctx is done. A retention of 0 stands for the archive's default.
+func Run(
+	ctx context.Context, pool pgsession.Pool, group string, interval, retention time.Duration,
+	isLeader func() bool, sampled func(admin.Backlog, error),
+) {
+	s := sampler{interval: interval, isLeader: isLeader, count: counter(pool, group, retention), sampled: sampled}
 	s.run(ctx)
 }
+
+// waitsInterval is the time between two searches for waiting events that have outlived the
+// retention. A search reads many events, and its result changes slowly.
+const waitsInterval = 10 * time.Minute
 
 // growingResults lists the queries whose results grow with the subscribers or the backlog.
 var growingResults = []string{
@@ -40,15 +52,28 @@ var growingResults = []string{
 
 // counter returns a function that counts the backlog, and downloads only what has changed since its
 // last call.
-func counter(pool pgsession.Pool, group string) func(context.Context) (admin.Backlog, error) {
+func counter(pool pgsession.Pool, group string, retention time.Duration) func(context.Context) (admin.Backlog, error) {
 	rows := delta.Cache{Only: growingResults}
+	oldest := eventsdb.ExpiredWaitsParams{
+		After:       math.MinInt64,
+		PageSize:    daily.Sample,
+		RetentionUs: cmp.Or(retention, archiving.DefaultRetention).Microseconds(),
+	}
+	var waits archiving.Waits
+	var searchedAt time.Time
 	return func(ctx context.Context) (b admin.Backlog, err error) {
 		err = rows.Read(ctx, func(ctx context.Context) error {
 			return pgsession.Within(ctx, pool, pgsession.Snapshot, func(tx pgx.Tx) (err error) {
 				b, err = Count(ctx, tx, group)
-				return err
+				if err != nil || time.Since(searchedAt) < waitsInterval {
+					return err
+				}
+				searchedAt = time.Now()
+				waits = archiving.Waits{}
+				return waits.Add(ctx, transaction.Queries(tx), oldest)
 			})
 		})
+		b.ExpiredWaiting = waits.Events
 		return b, err
 	}
 }

@@ -27,7 +27,6 @@ has other subscribers, it stays in the table, and is discarded only for the subs
 
   FILE.ndjson      a file: one line of JSON per event, appended
   FILE.ndjson.gz   the same, compressed
-  -                standard output
   table:S.T        table T in schema S of the same database, which is created if it is missing
 
 If one of the given ids is not a dead letter, nothing is changed. After an error, the file can
@@ -47,7 +46,7 @@ contain events that were not deleted.`,
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changeResult, err error) {
 			defer func() { err = errors.Join(err, to.Close()) }()
 			n, err := actions.Discard(ctx, conn, s.parts, to.Copy, s.auditRecord())
-			if to.Destination != "-" && (n > 0 || err == nil) {
+			if n > 0 || err == nil {
 				copied := ""
 				if n > 0 {
 					copied = "; the copy is in " + to.Destination

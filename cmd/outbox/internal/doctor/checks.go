@@ -158,7 +158,7 @@ func (e *Examination) checkProtection(ctx context.Context) (string, error) {
 		return protection.String(), nil
 	case protection.IsCopy() && !e.canReadStatus: // Otherwise checkWorkers has given the advice.
 		e.add("protection", ResultProblem, "", "%s", protection.Err())
-	case protection.String() != "":
+	case protection.IsCopy():
 		e.add("protection", ResultNote, "", "%s", protection)
 	}
 	return "", err

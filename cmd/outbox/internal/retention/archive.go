@@ -26,8 +26,11 @@ func NewArchiveCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "archive",
 		Short: "Delete events that were delivered long ago",
-		Long: `Delete events that were delivered long ago. It never deletes pending, retrying or
-dead events. It does delete old events that wait for a dropped type or for a standby.
+		Long: `Delete events that were delivered long ago. It never deletes an event that is dead, or
+that waits for a subscriber. While audit.events exists, it deletes only events with a copy there.
+
+It fails, so that cron alerts you, if an old event has no such copy, or waits for a dropped type, a
+standby or a missing subscriber. It still deletes the other events.
 
 It deletes 1,000 events at a time and pauses in between, to limit the load on the database. You can
 stop it at any time. Only one archive runs at a time; a second one does nothing and succeeds.
@@ -39,10 +42,8 @@ With --to, each transaction stays open until its copy has been written. If the c
 for 8 seconds, for example by Ctrl-Z, it can lose its connection and fail. The events of that batch
 then stay in the table, and the next run copies them again.
 
-With --require-audit, it keeps events that have no copy in audit.events, and fails if there are any.
-
-It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OUTBOX_AUDIT sets
---require-audit. A flag wins. It warns if OUTBOX_RETENTION is shorter than 30 days.`,
+The worker's variable OUTBOX_RETENTION sets --older-than too, with a warning if it is shorter than
+30 days. The flag wins.`,
 		Example: `  outbox archive --dry-run
   outbox archive --older-than 90d
   outbox archive --to /var/backups/outbox.ndjson.gz    copy the events there first
@@ -53,8 +54,7 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 	flags.Var((*flagtype.Duration)(&o.Retention), "older-than", "the minimum age of an event's published_at")
 	to.Add(cmd)
 	flags.BoolVar(&o.DryRun, "dry-run", false, "only count the events that it would delete")
-	flags.BoolVar(&requireAudit, "require-audit", false,
-		"delete only events that have a copy in audit.events (outbox audit)")
+	flags.BoolVar(&requireAudit, "require-audit", false, "fail if there is no table audit.events")
 	cli.MarkFlagOnly(flags, "dry-run", "require-audit")
 	cli.MarkFilter(flags, "older-than")
 	cli.SuggestFlag(cmd, "retention", "older-than")
@@ -62,8 +62,7 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		byFlag := flags.Changed("older-than")
-		err := errors.Join(app.ReadWorkerVariable(flags, "older-than", "retention"),
-			app.ReadWorkerVariable(flags, "require-audit", "audit"))
+		err := app.ReadWorkerVariable(flags, "older-than", "retention")
 		// Warn if OUTBOX_RETENTION shortens the retention, because it may be meant only for a
 		// worker.
 		if err == nil && !byFlag && o.Retention < archiving.DefaultRetention {
@@ -79,7 +78,6 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 			if err := audit.Check(ctx, conn, false, true); err != nil {
 				return err
 			}
-			o.Allow = audit.Recorded
 		}
 		if o.DryRun {
 			if err := to.Check(ctx, conn); err != nil {
@@ -90,13 +88,13 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 			defer func() { err = errors.Join(err, to.Close()) }()
 		}
 		done, err := admin.Archive(ctx, conn, o)
-		return reportArchive(ctx, app, done, o.DryRun, to.Destination, err)
+		return reportArchive(ctx, app, done, o.DryRun, err)
 	})
 }
 
 // reportArchive prints the result of an archive run. The deletions in done are committed even if
 // err is not nil.
-func reportArchive(ctx context.Context, app *cli.App, done admin.Archived, dryRun bool, to string, err error) error {
+func reportArchive(ctx context.Context, app *cli.App, done admin.Archived, dryRun bool, err error) error {
 	text := "deleted " + screen.Count(done.Events, "event")
 	if dryRun {
 		text = "would delete " + screen.Count(done.Events, "event")
@@ -116,14 +114,14 @@ func reportArchive(ctx context.Context, app *cli.App, done admin.Archived, dryRu
 	}
 
 	if done.Withheld > 0 { // Fail, so that cron alerts an operator.
-		err = errors.Join(err, fmt.Errorf("did not delete %s without a copy in audit.events: run `outbox audit backfill`",
-			screen.Count(done.Withheld, "event")))
+		err = errors.Join(err, fmt.Errorf("did not delete %s without a copy in audit.events: run `outbox audit backfill`, "+
+			"or rename that table if you have given up the audit", screen.Count(done.Withheld, "event")))
 	}
-	switch {
-	case to == "-" && busy: // Standard output carries the events.
-		app.Warn(text, nil)
-		return err
-	case to == "-" || done.Events == 0 && err != nil:
+	if done.Waiting > 0 {
+		err = errors.Join(err, fmt.Errorf("did not delete %s that a subscription still waits for: deploy a version that has it, "+
+			"or end the wait with `%s`", screen.Count(done.Waiting, "old event"), done.EndWaits))
+	}
+	if done.Events == 0 && err != nil {
 		return err
 	}
 	return errors.Join(err, app.Printf("%s\n", text))

@@ -43,7 +43,7 @@ published.`,
 		Example: `  outbox audit create                  create the table, once
   outbox run --group relay --audit …   copy from now on
   outbox audit backfill                copy the events that were processed before
-  outbox archive --require-audit       delete old events that have a copy`,
+  outbox archive                       delete old events that have a copy`,
 	}, database.OutboxCommand(app, create, nil, func(ctx context.Context, conn *pgx.Conn) error {
 		made, err := audit.Create(ctx, conn)
 		switch {

@@ -16,12 +16,11 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// CopyFlag implements --to, which copies events to a file, a table or standard output before they
-// are deleted.
+// CopyFlag implements --to, which copies events to a file or a table before they are deleted.
 type CopyFlag struct {
 	app         *cli.App
 	Destination string            // the flag's value, or "" for no copy
-	table       pgx.Identifier    // nil for a file and standard output
+	table       pgx.Identifier    // nil for a file
 	file        *archivefile.File // nil until the first batch
 }
 
@@ -32,7 +31,7 @@ func NewCopyFlag(app *cli.App, table pgx.Identifier) *CopyFlag {
 
 // Add adds --to to cmd.
 func (c *CopyFlag) Add(cmd *cobra.Command) {
-	cmd.Flags().Func("to", "copy the events to this `PLACE` first: FILE.ndjson, FILE.ndjson.gz, - (standard output) or table:SCHEMA.TABLE",
+	cmd.Flags().Func("to", "copy the events to this `PLACE` first: FILE.ndjson, FILE.ndjson.gz or table:SCHEMA.TABLE",
 		c.set)
 	cmd.Flags().Lookup("to").DefValue = c.Destination
 	cli.MarkFlagOnly(cmd.Flags(), "to")
@@ -50,15 +49,16 @@ func (c *CopyFlag) set(s string) error {
 			return fmt.Errorf("%s is not table:SCHEMA.TABLE, with names of up to %d bytes", cli.Quote(s), longestName)
 		}
 		c.table = pgx.Identifier{schema, name}
-	} else if s != "-" && !isFile {
-		return fmt.Errorf("%s is not FILE.ndjson, FILE.ndjson.gz, - or table:SCHEMA.TABLE", cli.Quote(s))
+	} else if !isFile {
+		return fmt.Errorf("%s is not FILE.ndjson, FILE.ndjson.gz or table:SCHEMA.TABLE; "+
+			"a pipe can lose the copy, so upload a file afterwards", cli.Quote(s))
 	}
 	c.Destination = s
 	return nil
 }
 
-// Copy is an [admin.CopyFunc]. It keeps the transaction alive while a disk or pipe is slow. If
-// the process freezes, the server's idle timeout still ends the transaction.
+// Copy is an [admin.CopyFunc]. It keeps the transaction alive while a disk is slow. If the
+// process freezes, the server's idle timeout still ends the transaction.
 func (c *CopyFlag) Copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	if c.table != nil {
 		return admin.CopyTable(c.table)(ctx, tx, ids)
@@ -66,15 +66,10 @@ func (c *CopyFlag) Copy(ctx context.Context, tx pgx.Tx, ids []int64) error {
 	return pgsession.KeepAlive(ctx, tx, func(tx pgx.Tx) error { return c.write(ctx, tx, ids) })
 }
 
-// write copies events to standard output or a file. It does not open the file before the first
-// batch, so that a concurrent archive run is detected before both open the same file.
+// write copies events to a file. It does not open the file before the first batch, so that a
+// concurrent archive run is detected before both open the same file.
 func (c *CopyFlag) write(ctx context.Context, tx pgx.Tx, ids []int64) (err error) {
-	switch {
-	case c.Destination == "-" && cli.IsClosed(c.app.Stdout):
-		return errors.New("standard output is closed")
-	case c.Destination == "-":
-		return admin.CopyLines(c.app.Stdout)(ctx, tx, ids)
-	case c.file == nil:
+	if c.file == nil {
 		c.file, err = archivefile.Open(c.Destination)
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.Destination, err)
@@ -101,7 +96,7 @@ func (c *CopyFlag) Check(ctx context.Context, conn *pgx.Conn) error {
 	if c.Destination == "" {
 		return nil
 	}
-	if c.table == nil && c.Destination != "-" {
+	if c.table == nil {
 		if err := archivefile.Check(c.Destination); err != nil {
 			return fmt.Errorf("%s: %w", c.Destination, err)
 		}

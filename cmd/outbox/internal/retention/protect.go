@@ -17,18 +17,19 @@ func NewProtectCommand(app *cli.App) *cobra.Command {
 	var off bool
 	cmd := &cobra.Command{
 		Use:   "protect",
-		Short: "Declare this Neon endpoint to be production, so that its branches deliver nothing",
-		Long: `Declare this Neon endpoint to be production. In every branch or copy that is made from
-now on, workers wait until outbox reset-copy has deleted production's events there. On this
-endpoint, reset-copy refuses to run.
+		Short: "Declare that production has moved to this Neon endpoint",
+		Long: `Declare that production has moved to this Neon endpoint, so that its workers deliver.
 
-Run it once, as the owner of schema events, and again if production gets another endpoint. Never
-put it into a script that also runs on branches: it would unblock their workers. If production
-leaves Neon, run it with --off on the new server.`,
+An outbox belongs to the first endpoint on which a worker runs. On any other, such as a branch's,
+workers wait. Run this command as the owner of schema events, and only where production's services
+connect: on a branch, the workers would send production's events again.
+
+If production leaves Neon, run it with --off on the new server. On Neon, --off ends the protection
+until you run the command again.`,
 		Example: `  outbox protect
   outbox protect --off`,
 	}
-	cmd.Flags().BoolVar(&off, "off", false, "take the declaration back")
+	cmd.Flags().BoolVar(&off, "off", false, "let workers deliver on every server")
 	cli.MarkFlagOnly(cmd.Flags(), "off")
 
 	return database.OutboxCommand(app, cmd, nil, func(ctx context.Context, conn *pgx.Conn) error {

@@ -21,7 +21,7 @@ import (
 )
 
 // Sessions are checked repeatedly, because a closed session lingers in pg_stat_activity. In a
-// declared copy, the checks outlast the five seconds after which SignsOfUse ignores an idle one.
+// known copy, the checks outlast the five seconds after which SignsOfUse ignores an idle one.
 const (
 	sessionChecks        = 5
 	sessionChecksInCopy  = 60
@@ -46,10 +46,12 @@ that production had received. Run it as the owner of schema events.
 
 On production it would lose events. It therefore accepts no connection URL from a variable, and
 needs the database's name as confirmation. It fails while a worker or a publisher is connected.
-After outbox protect, it refuses production itself. In a copy, it then ignores outbox run, and
-sessions that have been idle for five seconds, such as a pooler's. Without pg_monitor, another
-role's session counts as idle whenever it has no transaction. A production that has moved to another
-endpoint looks like a copy too.
+
+On Neon, it refuses the endpoint that the outbox belongs to. On any other endpoint it ignores outbox
+run, and sessions that have been idle for five seconds, such as a pooler's. Without pg_monitor,
+another role's session counts as idle whenever it has no transaction. Do not reset a production that
+has moved to another endpoint, or a snapshot's preview that will become production: both look like
+a copy.
 
 A hosting provider stays connected as a superuser. Unless you are a superuser too, the command
 ignores such a session if it is not Outbox's, has no transaction, and no event is published for five
@@ -76,7 +78,8 @@ Without --confirm it only names the database that it would reset.`,
 			return cli.NothingChanged(ctx, err)
 		}
 		if protection.IsProduction() {
-			return cli.NothingChanged(ctx, fmt.Errorf("endpoint %q is production, as `outbox protect` has declared", protection.Server))
+			return cli.NothingChanged(ctx, fmt.Errorf("endpoint %q is production; only if a worker ran in this branch "+
+				"before one ran in its parent, run `outbox protect --off` here first", protection.Server))
 		}
 		signs, err := checkUnused(ctx, database.Queries(conn), protection.IsCopy())
 		if err != nil {
@@ -88,12 +91,12 @@ Without --confirm it only names the database that it would reset.`,
 				location += fmt.Sprintf(" (a superuser is connected, %s: check that this is not one of your services)", signs.Superusers[0])
 			}
 			if protection.IsCopy() {
-				location += fmt.Sprintf(" (%s; if production has moved here, run `%s` instead)", protection, protection.MoveCommand())
+				location += fmt.Sprintf(" (%s; %s)", protection, protection.Advice())
 			}
 			return cli.UsageErrorf("this would delete all events of %s: if that is the copy, give its name with --confirm; nothing was changed",
 				location)
 		}
-		if err := resetCopy(ctx, conn, protection.IsCopy()); err != nil {
+		if err := resetCopy(ctx, conn); err != nil {
 			return err
 		}
 		return app.Printf("deleted all events, groups and subscribers of %s\ncheck that the sinks of its workers do not lead to production\n",
@@ -157,8 +160,8 @@ func checkSessions(ctx context.Context, q *eventsdb.Queries, isCopy bool) (event
 }
 
 // resetCopy deletes the events. Marking them as published is not enough, because --since and
-// replays deliver published events. declared says whether the copy has production's declaration.
-func resetCopy(ctx context.Context, conn *pgx.Conn, declared bool) error {
+// replays deliver published events.
+func resetCopy(ctx context.Context, conn *pgx.Conn) error {
 	err := pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) error {
 		q := eventsdb.New(tx)
 		if err := q.TuneOperation(ctx, database.QueryTimeout.Milliseconds()); err != nil {
@@ -170,10 +173,8 @@ func resetCopy(ctx context.Context, conn *pgx.Conn, declared bool) error {
 		if err := q.EmptyRoster(ctx); err != nil {
 			return err
 		}
-		if declared {
-			if _, err := q.DeclareProduction(ctx, ""); err != nil {
-				return err
-			}
+		if err := q.ReleaseCopy(ctx); err != nil {
+			return err
 		}
 		return q.ChangeNamespace(ctx)
 	})

@@ -52,7 +52,7 @@ func dryRun(
 	return errors.Join(sinksErr, printUnchecked(app, "", unchecked))
 }
 
-// reportProtection prints whether a database on Neon is protected. It returns an error in a copy of
+// reportProtection says so if a database on Neon is production. It returns an error in a copy of
 // production, where a worker would deliver nothing.
 func reportProtection(ctx context.Context, app *cli.App, target *database.Target) error {
 	conn, err := target.Connect(ctx)
@@ -68,7 +68,7 @@ func reportProtection(ctx context.Context, app *cli.App, target *database.Target
 		return target.Explain(err)
 	case protection.IsCopy():
 		return protection.Err()
-	case protection.Server == "":
+	case !protection.IsProduction():
 		return nil
 	}
 	return app.Printf("%s\n", protection)

@@ -218,7 +218,7 @@ CREATE TABLE events.outbox_meta (
     namespace      UUID NOT NULL DEFAULT gen_random_uuid(),  -- public ids are derived from it
     adopted        BOOLEAN NOT NULL,  -- events.outbox existed before the rest of the schema
     adopted_up_to  BIGINT,            -- adopted dead letters have ids up to this one
-    production_endpoint  TEXT         -- set by `outbox protect`; workers wait on any other endpoint
+    production_endpoint  TEXT         -- on Neon, workers wait on any other endpoint
 );
 
 INSERT INTO events.outbox_meta (adopted)
@@ -1622,7 +1622,7 @@ CREATE TABLE events.outbox_period (
     unread          INT8MULTIRANGE NOT NULL,
     published_from  TIMESTAMPTZ NOT NULL,
     unpublished     INT8MULTIRANGE,   -- the unpublished ids when a standby brought a new subscriber
-    backlog_to      BIGINT,           -- the highest id at the start, if a drop began the period
+    backlog_to      BIGINT,           -- the highest id at a drop; only schema 28 reads it
     PRIMARY KEY (subscriber, number)
 );
 
@@ -1631,11 +1631,14 @@ RETURNS TABLE (subscriber TEXT)
 LANGUAGE sql STABLE
 AS $$
     SELECT p.subscriber FROM events.outbox_period p
-    WHERE event_id <= p.backlog_to AND event_id <@ p.unread
-      AND COALESCE(published_at, 'infinity') >= p.published_from
-      AND (SELECT bool_and(t.name <> ALL (p.served)) FROM unnest(p.awaited || p.served) t (name)
-           WHERE event_type
-               LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%'))
+    WHERE event_id <@ p.unread AND COALESCE(published_at, 'infinity') >= p.published_from
+      AND EXISTS (SELECT FROM unnest(p.awaited) t (name) WHERE event_type
+          LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%') OFFSET 0)
+      AND NOT EXISTS (SELECT FROM unnest(p.served) t (name) WHERE event_type
+          LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%') OFFSET 0)
+      AND NOT EXISTS (SELECT FROM events.outbox_period l
+          WHERE l.subscriber = p.subscriber AND l.number > p.number AND event_id <@ l.unread
+            AND COALESCE(published_at, 'infinity') >= l.published_from OFFSET 0)
 $$;
 
 CREATE FUNCTION events.outbox_follow_subscriber() RETURNS TRIGGER
@@ -1842,14 +1845,16 @@ BEGIN
     IF current_setting('outbox.erasing', true) = 'on' THEN
         RETURN OLD;
     END IF;
-    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '')
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s
+                   WHERE (s.since < 'infinity' OR s.group_name <> ''))
        AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
     THEN
         RETURN OLD;
     END IF;
     IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
        OR EXISTS (SELECT FROM events.outbox_subscriber s
-           WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns)
+           WHERE (s.since < 'infinity' OR s.group_name <> '')
+             AND OLD.event_type LIKE ANY (s.patterns)
              AND COALESCE(OLD.published_at, 'infinity') >= s.since
              AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
                            WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
@@ -2362,6 +2367,22 @@ CREATE TABLE events.outbox_discarded (
     kept_by  TEXT NOT NULL DEFAULT SESSION_USER
 );
 ALTER TABLE events.outbox_discarded REPLICA IDENTITY FULL; -- for a DELETE under a publication
+
+CREATE TABLE events.outbox_endpoint (
+    singleton   BOOLEAN PRIMARY KEY DEFAULT true CHECK (singleton),
+    recordable  TEXT  -- the only endpoint that a worker may record; '' for none, and NULL for any
+);
+
+CREATE FUNCTION events.outbox_record_endpoint() RETURNS VOID
+LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+    UPDATE events.outbox_meta SET production_endpoint = server
+    FROM current_setting('neon.endpoint_id', true) server
+    WHERE production_endpoint IS NULL AND server <> ''
+      AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable <> server)
+$$;
+REVOKE ALL ON FUNCTION events.outbox_record_endpoint() FROM PUBLIC;
 
 CREATE TABLE events.outbox_replica (
     worker       UUID PRIMARY KEY,
@@ -2884,6 +2905,7 @@ BEGIN
             ('events.outbox_subscriber', '{INSERT}', ARRAY[
                 workers_functions,
                 'EXECUTE ON FUNCTION events.outbox_settle, events.outbox_move_due',
+                'EXECUTE ON FUNCTION events.outbox_record_endpoint',
                 'UPDATE, DELETE ON events.outbox_subscriber',
                 'UPDATE (subscriber) ON events.outbox_receipt, events.outbox_attempt',
                 'SELECT ON events.outbox_action']),
@@ -2912,6 +2934,7 @@ BEGIN
     IF EXISTS (SELECT FROM pg_catalog.pg_auth_members WHERE roleid = 'pg_write_all_data'::regrole)
     THEN
         EXECUTE format('GRANT %s TO pg_write_all_data', workers_functions);
+        GRANT EXECUTE ON FUNCTION events.outbox_record_endpoint TO pg_write_all_data;
         -- outbox_move_due runs as the owner, so respect a database that restricts new functions.
         IF has_function_privilege('public', 'events.outbox_close_gate()', 'EXECUTE') THEN
             GRANT EXECUTE ON FUNCTION events.outbox_move_due TO pg_write_all_data;
@@ -2981,7 +3004,7 @@ DECLARE
         events.outbox_replica,
         events.outbox_subscription,
         events.outbox_failures,
-        events.outbox_committing, events.outbox_moved
+        events.outbox_committing, events.outbox_moved, events.outbox_endpoint
     }'::text[]) name WHERE pg_catalog.to_regclass(name) IS NOT NULL);
     names TEXT;
 BEGIN
@@ -3064,6 +3087,14 @@ BEGIN
         EXECUTE $outbox_sql$
 DO $$
 BEGIN
+    IF events.outbox_schema_version() >= 29 THEN
+        IF EXISTS (SELECT FROM events.outbox_meta
+                   WHERE production_endpoint = current_setting('neon.endpoint_id', true))
+           AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable = '')
+        THEN
+            RETURN;
+        END IF;
+    END IF;
     IF EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL) THEN
         RAISE EXCEPTION 'this rollback would let copies of production deliver its events. '
             'To accept that, first run outbox protect --off. '
@@ -3144,6 +3175,14 @@ $$;
 ALTER TABLE events.outbox ALTER payload SET STATISTICS -1, ALTER last_error SET STATISTICS -1;
 DO $$
 BEGIN
+    IF events.outbox_schema_version() >= 29 THEN
+        IF EXISTS (SELECT FROM events.outbox_meta
+                   WHERE production_endpoint = current_setting('neon.endpoint_id', true))
+           AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable = '')
+        THEN
+            RETURN;
+        END IF;
+    END IF;
     IF EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL) THEN
         RAISE EXCEPTION 'this rollback would let copies of production deliver its events. '
             'To accept that, first run outbox protect --off. '
@@ -3171,6 +3210,7 @@ DROP FUNCTION IF EXISTS events.outbox_move_due(OUT moved integer, OUT refused in
 DROP FUNCTION IF EXISTS events.outbox_notify_mode();
 DROP FUNCTION IF EXISTS events.outbox_own(writer xid);
 DROP FUNCTION IF EXISTS events.outbox_ranges(ids int8multirange);
+DROP FUNCTION IF EXISTS events.outbox_record_endpoint();
 DROP FUNCTION IF EXISTS events.outbox_record_subscription(subscriber_name text);
 DROP FUNCTION IF EXISTS events.outbox_renumber(first_id bigint);
 DROP FUNCTION IF EXISTS events.outbox_scan(subscriber_name text, ids int8multirange, only_unpublished boolean, most integer, OUT unmarked bigint[], OUT reached bigint);
@@ -3192,6 +3232,7 @@ DROP TABLE
     events.outbox_action,
     events.outbox_deleted,
     events.outbox_discarded,
+    events.outbox_endpoint,
     events.outbox_group,
     events.outbox_mark,
     events.outbox_minute,

@@ -34,9 +34,6 @@ func (p *player) checkStatus() error {
 		if err != nil {
 			return fmt.Errorf("%w about %s: %w", errStatus, s.name, err)
 		}
-		if s.running && statuses[name].Started == nil {
-			s.wasMissing = false
-		}
 		delete(statuses, name)
 		delete(waits, name)
 	}

@@ -113,7 +113,6 @@ func (s *subscriber) widenWaits() {
 // goMissing removes s from the program. Its events can now become nobody's dead letters, and the
 // replacement of a lone subscriber inherits the failures.
 func (s *subscriber) goMissing(hasHeir bool) {
-	s.wasMissing = true
 	for e, d := range s.debts {
 		d.backlog = d.backlog && !s.types[e.eventType]
 		s.debts[e] = d
@@ -199,7 +198,6 @@ func (m *model) merge(from, into *subscriber) {
 	into.running = running
 	into.registered = true
 	into.hadStandby = from.hadStandby || into.hadStandby
-	into.wasMissing = from.wasMissing || into.wasMissing
 	into.paused = from.paused || into.paused
 	delete(m.subscribers, from.name)
 	m.replaceName(from.name, into.name)

@@ -96,7 +96,6 @@ type subscriber struct {
 	paused     bool
 	halted     bool                      // paused since before the takeover, so no call is in flight
 	hadStandby bool                      // a standby has asked for a type that it lacked
-	wasMissing bool                      // it is missing, or its backfill after the return may still run
 	types      set[eventType]            // its registered types
 	waits      map[eventType]debt        // what it owes for a new event of another type
 	continues  map[eventType]set[string] // whose work on each type the author has handed to it
@@ -210,11 +209,11 @@ func (m *model) due(e *event) []*subscriber {
 	return slices.DeleteFunc(m.all(), func(s *subscriber) bool { return s.debts[e].duty != must || !m.reaches(s, e) })
 }
 
-// archive judges and records that the archive or a discard has deleted e.
+// archive judges and records that the archive or a discard has deleted e. No subscriber may
+// lack it, even one that is missing, has dropped its type, or exists only in a standby.
 func (m *model) archive(e *event) error {
 	for _, s := range m.all() {
-		isKept := m.named || !s.wasMissing || s.debts[e].backlog
-		if s.debts[e].duty == must && s.types[e.eventType] && isKept {
+		if s.debts[e].duty == must {
 			return fmt.Errorf("%w: %s, which %s lacks", errArchived, e, s.name)
 		}
 		if w := s.withdrawn[e]; w != nil && !w.discarded && s.runs(e.eventType) {
