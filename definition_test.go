@@ -166,8 +166,7 @@ func TestErrorsOfCodecsAndLiftsQuoteNoData(t *testing.T) {
 		"a codec's Marshal":   errorOf(coded.Decode(first)),
 		"a codec's Unmarshal": errorOf(coded.Decode(second)),
 	} {
-		wraps := errors.Is(err, errQuoted) || name == "a key's marshaler" // Go 1.26 keeps only its text.
-		if err == nil || !wraps || strings.Contains(err.Error(), "zebra") {
+		if !errors.Is(err, errQuoted) || strings.Contains(err.Error(), "zebra") {
 			t.Errorf("%s: error = %v, want its cause wrapped, and no value", name, err)
 		}
 	}

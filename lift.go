@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/outbox/outbox/internal/lib/jsontype"
 	"github.com/outbox/outbox/internal/lib/sanitise"
@@ -72,9 +71,6 @@ func withoutMarshalerText(err error, byCodec bool) error {
 	}
 	if marshaler, ok := errors.AsType[*json.MarshalerError](err); ok {
 		return sanitise.Redacted(fmt.Sprintf("the marshaler of %s has failed", marshaler.Type), err)
-	}
-	if strings.HasPrefix(err.Error(), "json: encoding error for type") { // Go 1.26 gives it no type.
-		return sanitise.Redacted("the marshaler of a map's key has failed", err)
 	}
 	return err
 }

@@ -20,7 +20,7 @@ func goTypeName(t reflect.Type) string {
 	if t == reflect.TypeFor[json.RawMessage]() {
 		return anyType
 	}
-	// From Go 1.27 on, json.RawMessage is an alias. It can be a type argument of t.
+	// json.RawMessage is an alias. It can be a type argument of t.
 	name := strings.ReplaceAll(t.String(), "jsontext.Value", "json.RawMessage")
 	return qualifiers.ReplaceAllString(name, "")
 }

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"reflect"
 	"slices"
 	"time"
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/internal/lib/jsonengine"
 	"github.com/outbox/outbox/internal/lib/jsontype"
 )
 
@@ -128,8 +128,8 @@ func (s *schema) isScalar() bool {
 func marshalerSchema(t reflect.Type) (s *schema) {
 	pointer := reflect.PointerTo(t)
 	marshalsAsText := pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-	_, streams := pointer.MethodByName("MarshalJSONTo") // Go 1.26 lacks the interface.
-	if streams && jsonengine.V2 || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || t == reflect.TypeFor[json.Number]() {
+	streams := pointer.Implements(reflect.TypeFor[jsonv2.MarshalerTo]())
+	if streams || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || t == reflect.TypeFor[json.Number]() {
 		marshalsAsText = false
 	} else if !marshalsAsText {
 		return nil

@@ -48,8 +48,8 @@ type jsonNode struct {
 }
 
 // parseNode reads the next value from d. It ignores errors, because a jsonb column always holds
-// valid JSON. The caller must limit the depth: beyond [input.MaxDepth], the decoder of Go 1.27
-// fails without advancing, and the loop would never end.
+// valid JSON. The caller must limit the depth: beyond [input.MaxDepth], the decoder fails without
+// advancing, and the loop would never end.
 func parseNode(d *json.Decoder) jsonNode {
 	token, _ := d.Token()
 	delim, ok := token.(json.Delim)

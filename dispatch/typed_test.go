@@ -263,7 +263,7 @@ func TestTypedTakesWhatItsTypeIsWrittenAs(t *testing.T) {
 	checkRoundTrip[struct{ *Inners }](t)
 	checkRoundTrip[struct{ A, B *int }](t)
 	checkRoundTrip[struct {
-		Base amounts `json:",embed"` // inlined only from Go 1.27 on
+		Base amounts `json:",embed"`
 	}](t)
 	checkRoundTrip[struct {
 		*AllOptional

@@ -95,7 +95,7 @@ func mismatchIn(err error, t reflect.Type) string {
 	}
 	declared := map[string]bool{}
 	addFieldNames(declared, t, map[reflect.Type]bool{})
-	parts := strings.Split(mismatch.Field, ".") // From Go 1.27 on, they include the keys of maps.
+	parts := strings.Split(mismatch.Field, ".") // They include the keys of maps.
 	for i, part := range parts {
 		if !declared[strings.ToLower(part)] {
 			parts[i] = sanitise.Hidden

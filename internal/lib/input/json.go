@@ -29,7 +29,7 @@ func CheckJSON(text []byte) error {
 		return err
 	}
 	at := max(0, int(syntax.Offset)-1)
-	for at > 0 && !utf8.RuneStart(text[at]) { // Go 1.27 reports the last byte of a character.
+	for at > 0 && !utf8.RuneStart(text[at]) { // The decoder reports the last byte of a character.
 		at--
 	}
 	if err := CheckDepth(text[:min(at+2, len(text))], MaxDepth); err != nil {

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"reflect"
 	"sync"
-
-	"github.com/outbox/outbox/internal/lib/jsonengine"
 )
 
 // mode says what encoding/json does with a value, which decides the methods that it calls.
@@ -186,11 +184,9 @@ func refusesJSON(t reflect.Type) bool {
 
 // decodesAsKey reports whether a map's key of type t can be decoded.
 func decodesAsKey(t reflect.Type) bool {
-	if jsonengine.V2 {
-		t = pointee(t)
-	}
+	t = pointee(t)
 	key := reflect.Zero(t)
-	if jsonengine.V2 && (key.CanFloat() || t.Kind() == reflect.Interface && !refusesJSON(t)) {
+	if key.CanFloat() || t.Kind() == reflect.Interface && !refusesJSON(t) {
 		return true
 	}
 	return t.Kind() == reflect.String || key.CanInt() || key.CanUint() || decodesItself(t)

@@ -5,8 +5,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-
-	"github.com/outbox/outbox/internal/lib/jsonengine"
 )
 
 // Field is a field of a struct, or of a struct that it embeds. Index leads there from the outermost
@@ -80,7 +78,7 @@ func appendFields(list []Field, t reflect.Type, parent Field, ancestors []reflec
 		// An embedded struct counts even if its type is unexported, because its fields may be
 		// exported.
 		inner := pointee(f.Type)
-		inlined := jsonengine.V2 && f.IsExported() && tag == ",embed"
+		inlined := f.IsExported() && tag == ",embed"
 		embedsStruct := (f.Anonymous || inlined) && inner.Kind() == reflect.Struct
 		switch {
 		case embedsStruct && name == "":

@@ -33,16 +33,14 @@ func Marshal(data any) ([]byte, error) {
 // withoutValues rewords those errors from encoding v that can quote a value or a map key.
 func withoutValues(err error, v reflect.Value) error {
 	marshaler, ok := errors.AsType[*json.MarshalerError](err)
-	if ok && pointee(marshaler.Type) != reflect.TypeFor[json.Number]() { // Go 1.27 gives it a marshaler.
+	if ok && pointee(marshaler.Type) != reflect.TypeFor[json.Number]() { // It has a marshaler too.
 		if _, malformed := marshaler.Err.(*json.SyntaxError); malformed {
 			return sanitise.Redacted(fmt.Sprintf("the output of %s is not JSON", pointee(marshaler.Type)), err)
 		}
 		return err
 	}
 	_, ofType := errors.AsType[*json.UnsupportedTypeError](err)
-	// These errors have no type of their own. In Go 1.26, the first is from a map key's marshaler.
-	text := err.Error()
-	if ofType || strings.HasPrefix(text, "json: encoding error for type") || strings.HasPrefix(text, "json: unsupported value: encountered a cycle") {
+	if ofType || strings.HasPrefix(err.Error(), "json: unsupported value: encountered a cycle") {
 		return err
 	}
 	if found := search(v, storedFields, inspectNumber); found != nil {

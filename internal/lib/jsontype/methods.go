@@ -3,9 +3,8 @@ package jsontype
 import (
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"reflect"
-
-	"github.com/outbox/outbox/internal/lib/jsonengine"
 )
 
 // Target follows pointer types to the type that receives decoded data. It stops early at a type
@@ -22,18 +21,14 @@ func Target(t reflect.Type) (target reflect.Type, hasUnmarshaler bool) {
 
 func decodesItself(t reflect.Type) bool {
 	pointer := reflect.PointerTo(t)
-	_, streams := pointer.MethodByName("UnmarshalJSONFrom") // Go 1.26 lacks the interface.
-	return streams && jsonengine.V2 || implements[json.Unmarshaler](pointer) ||
+	return implements[jsonv2.UnmarshalerFrom](pointer) || implements[json.Unmarshaler](pointer) ||
 		implements[encoding.TextUnmarshaler](pointer)
 }
 
 // encodesItself reports whether t has a marshaler. The methods of a pointer to t do not count.
 func encodesItself(t reflect.Type) bool {
-	_, streams := t.MethodByName("MarshalJSONTo")
-	if jsonengine.V2 && (streams || implements[encoding.TextAppender](t)) {
-		return true
-	}
-	return implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)
+	return implements[jsonv2.MarshalerTo](t) || implements[json.Marshaler](t) ||
+		implements[encoding.TextAppender](t) || implements[encoding.TextMarshaler](t)
 }
 
 func implements[Interface any](t reflect.Type) bool {

@@ -4,8 +4,6 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
-
-	"github.com/outbox/outbox/internal/lib/jsonengine"
 )
 
 // lookup finds one method of a type. Each lookup names its method with a constant, because a
@@ -15,24 +13,17 @@ type lookup func(reflect.Type) (reflect.Method, bool)
 // marshalers and unmarshalers are in the order in which encoding/json prefers them.
 var (
 	marshalers = []lookup{
-		onlyV2(func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("MarshalJSONTo") }),
+		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("MarshalJSONTo") },
 		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("MarshalJSON") },
-		onlyV2(func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("AppendText") }),
+		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("AppendText") },
 		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("MarshalText") },
 	}
 	unmarshalers = []lookup{
-		onlyV2(func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("UnmarshalJSONFrom") }),
+		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("UnmarshalJSONFrom") },
 		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("UnmarshalJSON") },
 		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("UnmarshalText") },
 	}
 )
-
-func onlyV2(find lookup) lookup {
-	if jsonengine.V2 {
-		return find
-	}
-	return func(reflect.Type) (reflect.Method, bool) { return reflect.Method{}, false }
-}
 
 // in returns the method of t, or else of a pointer to t.
 func (find lookup) in(t reflect.Type) (reflect.Method, bool) {

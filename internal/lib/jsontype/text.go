@@ -20,8 +20,8 @@ func CheckText(data any, text []byte) error {
 }
 
 // hasReplacement reports whether text can contain U+FFFD. Only then does the data need searching.
-// The output alone does not tell the cause, because Go 1.27 writes a real U+FFFD and an invalid
-// byte alike, and because a marshaler may escape a real one.
+// The output alone does not tell the cause, because the encoder writes a real U+FFFD and an
+// invalid byte alike, and because a marshaler may escape a real one.
 func hasReplacement(text []byte) bool {
 	return bytes.Contains(text, []byte("\ufffd")) || bytes.Contains(text, []byte(`\ufffd`)) || bytes.Contains(text, []byte(`\uFFFD`))
 }
