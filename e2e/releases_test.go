@@ -251,6 +251,7 @@ func (r release) continueArchive(original string) {
 	r.must(err)
 	r.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		VALUES ('order', gen_random_uuid(), 'Appended', '{}', now() - interval '1 day')`)
+	r.exec("DROP TABLE IF EXISTS audit.events") // The archive would keep that event, which has no copy.
 	_, err = admin.Archive(r.Context(), r.db.Pool, admin.ArchiveOptions{Retention: time.Millisecond, Pause: -1, Copy: file.Copy})
 	r.must(err)
 	r.must(file.Close())

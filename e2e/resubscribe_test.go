@@ -55,16 +55,16 @@ func TestDeliberateDropPagesNobody(t *testing.T) {
 			}
 
 			archived, err := admin.Archive(t.Context(), p.db.Pool, admin.ArchiveOptions{Retention: time.Microsecond, DryRun: true})
-			if err != nil || archived.Events != 4 {
-				t.Errorf("the archive would delete %d events: %v", archived.Events, err)
+			if err != nil || archived.Events != 0 || archived.Waiting != 7 {
+				t.Errorf("the archive: got %+v (%v), want 7 waiting events and none deleted", archived, err)
 			}
 			p.db.Exec(t, "DELETE FROM events.outbox")
-			p.rows(3, "true")
+			p.rows(7, "true")
 
 			_, err = actions.ForgetAwaited(t.Context(), p.db.Pool, group, "", nil)
 			p.must(err)
 			p.db.Exec(t, "DELETE FROM events.outbox WHERE id = 1")
-			p.rows(2, "true")
+			p.rows(6, "true")
 			p.publishType("Paid", 2)
 			p.allPublished()
 			p.deadLetters(0)
