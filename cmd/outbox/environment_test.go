@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 func TestValuesAsPeopleTypeThem(t *testing.T) {
@@ -53,16 +52,5 @@ func TestMisspeltVariables(t *testing.T) {
 	log := execute(t, "", append(quiet, "OUTBOX_SCHEMA=x", "OUTBOX_SINKS=x"), "run").stderr
 	if strings.Count(log, "variable_ignored") != 2 || !strings.Contains(log, `"warn","variable":"OUTBOX_SINKS","did_you_mean":"OUTBOX_SINK"`) {
 		t.Errorf("log: %s", log)
-	}
-}
-
-func TestTypesWithAnotherSeparatorWarn(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	for types, warns := range map[string]bool{"a=A;B": true, "a=A|B": true, "a=A,B": false} {
-		o := outboxOn(t, db, "run", "--dry-run", "--sink", "a=discard", "--sink-types", types)
-		if o.code != cli.ExitOK || strings.Contains(o.stderr, "type_looks_like_a_list") != warns {
-			t.Errorf("%s: %+v", types, o)
-		}
 	}
 }

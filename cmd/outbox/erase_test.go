@@ -28,7 +28,7 @@ func TestErase(t *testing.T) {
 	}
 	outboxOn(t, db, "erase", "--yes").fails(t, cli.ExitUsage, "name one aggregate")
 	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer").fails(t, cli.ExitUsage, "TYPE/ID")
-	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/1", "--aggregate", "customer/2").fails(t, cli.ExitUsage, "twice")
+	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/1", "--aggregate", "customer/2").fails(t, cli.ExitUsage, "takes one value")
 	if o := outboxOn(t, db, "erase", "--aggregate", "customer/1"); o.code != cli.ExitFailure || !strings.Contains(o.stderr, "--yes") {
 		t.Errorf("without a terminal: %+v", o)
 	}

@@ -25,7 +25,7 @@ func TestCommandsAcceptLoggedSubscribers(t *testing.T) {
 				"run", "--once", "--group=" + group,
 				"--sink", "ledger=" + receiver.URL,
 				"--sink", "stream=redis://" + receiver.Listener.Addr().String(), // not a Redis
-				"--sink-types", "stream=Paid;Sent",
+				"--sink-types", "stream=Sent",
 			}
 
 			logged := make(map[string]bool)
@@ -51,7 +51,7 @@ func TestCommandsAcceptLoggedSubscribers(t *testing.T) {
 					}
 				}
 			}
-			for _, message := range []string{"type_looks_like_a_list", "sink_not_ready", "event_dead", "drained"} {
+			for _, message := range []string{"sink_not_ready", "event_dead", "drained"} {
 				if !logged[message] {
 					t.Errorf("no line %s names a subscriber", message)
 				}

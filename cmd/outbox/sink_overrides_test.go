@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/signature"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -181,7 +182,48 @@ func TestAggregateKeyPerSink(t *testing.T) {
 
 func TestWrongListsForEachSink(t *testing.T) {
 	t.Parallel()
-	for types, want := range map[string]string{"a=A B": "put a comma", "a=A,b=B": "put a space"} {
+	for types, want := range map[string]string{
+		"a=A B": "put a comma", "a=A;B": "put a comma", "a=A,B|C": "put a comma", "a=A,b=B": "put a space",
+	} {
 		execute(t, "", nil, "run", "--sink", "a=discard,b=discard", "--sink-types", types).fails(t, cli.ExitUsage, want)
+	}
+}
+
+// secretFile returns the name of a new file with a secret.
+func secretFile(t *testing.T) string {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "secret")
+	expect.NoError(t, os.WriteFile(name, []byte("whsec_sesame12"), 0o600))
+	return name
+}
+
+func TestRepeatedSettingOfOneSink(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	url := "http://" + echoingServer(t)
+	file := secretFile(t)
+	for _, c := range [][3]string{
+		{"--sink-rate", "1/s", "2/s"},
+		{"--sink-concurrency", "1", "2"},
+		{"--sink-retry-delays", "1s,2s", "3s"},
+		{"--sink-max-attempts", "1", "2"},
+		{"--sink-aggregate-key", "false", "true"},
+		{"--sink-format", "binary", "structured"},
+		{"--sink-token-file", file, secretFile(t)},
+		{"--sink-token-file", file, "none"},
+		{"--sink-header", "X-Key: sesame", "none"},
+		{"--sink-secret", "whsec_sesame12", "none"},
+		{"--sink-secret-file", file, "none"},
+	} {
+		flag := c[0]
+		run := func(variable string, flags ...string) outcome {
+			args := append([]string{"run", "--dry-run", "--sink", "a=" + url, "--sink", "b=" + url}, flags...)
+			return execute(t, "", []string{"DATABASE_URL=" + db.URL, cli.VariableName(flag[2:]) + "=" + variable}, args...)
+		}
+		run("", flag, "a="+c[1], flag, "a="+c[2]).fails(t, cli.ExitUsage, flag, "for a: keep one")
+		run("", flag, "a="+c[2], flag, "b="+c[2], flag, "a="+c[1]).fails(t, cli.ExitUsage, flag, "for a: keep one")
+		run("a="+c[1]+" a="+c[2]).fails(t, cli.ExitUsage, "OUTBOX_SINK_", "for a: keep one")
+		o := run("a="+c[2], flag, "a="+c[1], flag, "a="+c[1], flag, "b="+c[2])
+		expect.Equal(t, flag+" with one value for each sink: exit code", o.code, cli.ExitOK, o.stderr)
 	}
 }

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-	"io"
 	"regexp"
 	"strings"
 	"testing"
@@ -105,57 +103,4 @@ func TestNoEventsMatch(t *testing.T) {
 		wantText(t, check(outboxOn(t, db, strings.Fields(line+" --dry-run")...), t).stdout, want[1:]...)
 	}
 	wantText(t, outboxOn(t, db, "events", "list", "--type", "Invoice*").stderr, "pattern")
-}
-
-// No filter of any command drops a value in silence.
-func TestRepeatedFilters(t *testing.T) {
-	t.Parallel()
-	db, _ := twoSubscribers(t, "app")
-	filters := map[string][3]string{ // a value, another way to write it, and a different value
-		"type":           {"A", "A", "B"},
-		"aggregate":      {"order/1", "order/1", "invoice"},
-		"error-contains": {"a", "a", "b"},
-		"subscriber":     {"app/mail", "app/mail", "books/ledger"},
-		"newer-than":     {"24h", "1d", "2d"},
-		"older-than":     {"24h", "1d", "2d"},
-		"since":          {"1d", "1d", "2d"},
-		"state":          {"retrying", "RETRYING", "dead"},
-		"correlation-id": {"a", "a", "b"},
-		"key-prefix":     {"a", "a", "b"},
-		"after":          {"1", "1", "2"},
-	}
-	root := newRootCommand(cli.NewApp(nil, nil, nil, io.Discard, io.Discard))
-	for line, wantCode := range map[string]int{
-		"events list": cli.ExitOK, "dead list": cli.ExitOK, "tail --follow=false": cli.ExitOK, "scheduled list": cli.ExitOK,
-		"events retry -y": cli.ExitUsage, "events resend -y": cli.ExitUsage, "events pass -y": cli.ExitUsage,
-		"dead retry -y": cli.ExitUsage, "dead discard -y": cli.ExitUsage, "archive": cli.ExitUsage,
-		"subscriber replay app/mail": cli.ExitUsage,
-	} {
-		cmd, _, err := root.Find(strings.Fields(line))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for name, values := range filters {
-			if cmd.Flag(name) == nil {
-				continue
-			}
-			if name == "state" && cmd.Name() == "pass" {
-				values[2] = "held"
-			}
-			twice := func(second string) outcome {
-				return outboxOn(t, db, strings.Fields(fmt.Sprintf("%s --%s %s --%[2]s %[4]s", line, name, values[0], second))...)
-			}
-			same := twice(values[1])
-			if same.code != cli.ExitOK || strings.Contains(same.stderr, "one value") {
-				t.Errorf("%s with the same --%s twice: %+v", line, name, same)
-			}
-			different := twice(values[2])
-			if different.code != wantCode || !strings.Contains(different.stderr, "--"+name+" takes one value") {
-				t.Errorf("%s with two values of --%s: %+v", line, name, different)
-			}
-		}
-	}
-
-	insert(t, db, 1)
-	wantText(t, outboxOn(t, db, "events", "list", "--aggregate", "order/1", "--aggregate", "invoice").stdout, "InvoicePaid")
 }

@@ -56,7 +56,7 @@ func (s *selection) addActionFlag(cmd *cobra.Command) {
 		s.action = uuid.NullUUID{UUID: id, Valid: true}
 		return nil
 	})
-	cli.MarkFilter(cmd.Flags(), "action")
+	cli.MarkFlagOnly(cmd.Flags(), "action")
 }
 
 // check parses the ids, and requires either ids or filters.

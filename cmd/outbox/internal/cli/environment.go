@@ -21,8 +21,12 @@ const NoVariablesAnnotation = "outbox_no_variables"
 // MarkFlagOnly prevents variables from setting the named flags. Use it for flags that belong to a
 // single call, such as --yes: a forgotten variable must not confirm a deletion.
 func MarkFlagOnly(flags *pflag.FlagSet, names ...string) {
+	annotate(flags, FlagOnlyAnnotation, names)
+}
+
+func annotate(flags *pflag.FlagSet, annotation string, names []string) {
 	for _, name := range names {
-		if err := flags.SetAnnotation(name, FlagOnlyAnnotation, nil); err != nil {
+		if err := flags.SetAnnotation(name, annotation, nil); err != nil {
 			panic(err) // The flag does not exist.
 		}
 	}

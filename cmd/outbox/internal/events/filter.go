@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
@@ -19,13 +18,12 @@ func AddTypeAndAggregateFlags(app *cli.App, cmd *cobra.Command, f *inspect.Filte
 	flags := cmd.Flags()
 	AddTextFlag(cmd, &f.EventType, "type", "only events of this `TYPE`")
 	flags.Func("aggregate", "only this aggregate: `TYPE/ID`, UUID or a whole TYPE", func(s string) error {
-		f.AggregateID = uuid.NullUUID{} // An earlier value of the flag may have set it.
 		if err := f.SetAggregate(s); err != nil {
 			return fmt.Errorf("%s %w", cli.Quote(s), err)
 		}
 		return notEmpty(s)
 	})
-	cli.MarkFilter(flags, "aggregate")
+	cli.MarkFlagOnly(flags, "aggregate")
 	complete.Flag(app, cmd, "type", complete.EventTypes)
 	complete.Flag(app, cmd, "aggregate", complete.AggregateTypes)
 }
@@ -38,7 +36,7 @@ func AddFilterFlags(app *cli.App, cmd *cobra.Command, f *inspect.Filter) {
 	AddTextFlag(cmd, &f.Subscriber, "subscriber", "only events that the subscriber `NAME` has not received")
 	flags.Var((*flagtype.Duration)(&f.NewerThan), "newer-than", "only events that occurred in the last 2h, 30d, …")
 	flags.Var((*flagtype.Duration)(&f.OlderThan), "older-than", "only events that occurred longer ago than this")
-	cli.MarkFilter(flags, "older-than", "newer-than")
+	cli.MarkFlagOnly(flags, "older-than", "newer-than")
 	complete.Flag(app, cmd, "subscriber", complete.Subscribers)
 }
 
@@ -48,7 +46,7 @@ func AddTextFlag(cmd *cobra.Command, text *string, name, usage string) {
 		*text = s
 		return notEmpty(s)
 	})
-	cli.MarkFilter(cmd.Flags(), name)
+	cli.MarkFlagOnly(cmd.Flags(), name)
 }
 
 func notEmpty(s string) error {
@@ -77,6 +75,6 @@ func AddStateFlag(cmd *cobra.Command, defaultValue states.State, usage string, s
 		words = append(words, string(s))
 	}
 	state := flagtype.AddChoice(cmd, "state", "", string(defaultValue), usage, words...)
-	cli.MarkFilter(cmd.Flags(), "state")
+	cli.MarkFlagOnly(cmd.Flags(), "state")
 	return state
 }

@@ -70,9 +70,7 @@ of --data, see ` + manual.URL + "console.md#find-the-event"
 		page.After = &id
 		return err
 	})
-	cli.MarkFlagOnly(flags, "limit", "newest")
-	cli.MarkFilter(flags, "after")
-	cli.MarkReadOnly(cmd)
+	cli.MarkFlagOnly(flags, "limit", "newest", "after")
 
 	return view.Command(app, cmd, view.Options{
 		Wide:  true,

@@ -24,6 +24,7 @@ func addSearchFlags(cmd *cobra.Command, q *search.Query) {
 			return search.Query{Data: []string{s}}.Validate()
 		})
 	cli.MarkFlagOnly(cmd.Flags(), "data")
+	cli.MarkRepeatable(cmd.Flags(), "data")
 }
 
 func checkSearch(cmd *cobra.Command, q search.Query, page states.Page) error {

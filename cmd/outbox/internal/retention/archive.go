@@ -56,7 +56,7 @@ It reads two variables of the worker: OUTBOX_RETENTION sets --older-than, and OU
 	flags.BoolVar(&requireAudit, "require-audit", false,
 		"delete only events that have a copy in audit.events (outbox audit)")
 	cli.MarkFlagOnly(flags, "dry-run", "require-audit")
-	cli.MarkFilter(flags, "older-than")
+	cli.MarkFlagOnly(flags, "older-than")
 	cli.SuggestFlag(cmd, "retention", "older-than")
 	cli.SuggestFlag(cmd, "audit", "require-audit")
 

@@ -78,9 +78,6 @@ carries each deleted row in full.`,
 }
 
 func (e *eraser) setAggregate(name string) error {
-	if e.aggregate != "" && e.aggregate != name {
-		return errors.New("it is given twice: erase one aggregate at a time")
-	}
 	e.aggregate = name
 	var f inspect.Filter
 	if err := f.SetAggregate(name); err != nil || !f.AggregateID.Valid {

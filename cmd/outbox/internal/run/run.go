@@ -82,7 +82,6 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	}
 	defer sinks.Close(opened)
 
-	f.sinks.LogWarnings(config.Group, config.Log)
 	var workerMetrics *metrics.Metrics
 	if f.adminAddr != "" {
 		workerMetrics = metrics.New()

@@ -46,9 +46,7 @@ func newListCommand(app *cli.App) *cobra.Command {
 	flags.BoolVar(&filter.Overdue, "overdue", false, "only events that should have been published")
 	flags.StringVar(&filter.KeyPrefix, "key-prefix", "", "only events whose key begins with `TEXT`")
 	flags.Var((*flagtype.PositiveInt)(&filter.Limit), "limit", "how many events to list")
-	cli.MarkFlagOnly(flags, "overdue", "limit")
-	cli.MarkFilter(flags, "key-prefix")
-	cli.MarkReadOnly(cmd)
+	cli.MarkFlagOnly(flags, "overdue", "limit", "key-prefix")
 
 	check := func(*cobra.Command, []string) error {
 		if filter.Limit < 1 || filter.Limit > maxLimit {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/message"
@@ -58,6 +59,7 @@ func (f *Flags) Add(cmd *cobra.Command) {
 			f.webhook.Permanent, err = parseStatuses(s)
 			return err
 		})
+	cli.MarkRepeatable(flags, "sink", "webhook-header")
 }
 
 // Subscribe subscribes each sink to its event types.

@@ -26,6 +26,11 @@ type Named struct {
 	signed bool // whether requests are signed; meaningful only for a webhook
 }
 
+func (s Named) isWebhook() bool {
+	_, is := s.Sink.(*sink.Webhook)
+	return is
+}
+
 // BrokerSchemes lists the URL schemes of the brokers that are linked into the CLI.
 var BrokerSchemes = []sink.Scheme{kafka.Scheme, nats.Scheme, rabbitmq.Scheme, redis.Scheme}
 
@@ -168,7 +173,7 @@ func Describe(sinks []Named) string {
 // AllSigned reports whether there are webhooks, and all of them sign their requests.
 func AllSigned(sinks []Named) (signed bool) {
 	for _, s := range sinks {
-		if _, webhook := s.Sink.(*sink.Webhook); webhook {
+		if s.isWebhook() {
 			signed = s.signed
 			if !signed {
 				break

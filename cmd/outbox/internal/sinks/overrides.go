@@ -11,13 +11,11 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
-	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/message"
@@ -25,7 +23,7 @@ import (
 
 // overrides holds the values that the --sink-… flags set for one sink.
 type overrides struct {
-	setFlags     []string // the names of the flags that were set
+	given        map[string][]string // the distinct values of each flag that was set
 	types        []string
 	formerNames  []string
 	declarations []declaration
@@ -34,7 +32,6 @@ type overrides struct {
 	retryDelays  []time.Duration
 	maxAttempts  flagtype.PositiveInt
 	omitKey      bool
-	tokenFiles   []string // the values of --sink-token-file, of which the last applies
 	webhook      sink.WebhookConfig
 }
 
@@ -49,6 +46,8 @@ type overrideFlag struct {
 	name, usage string
 	// noun and example appear in the error for a malformed value.
 	noun, example string
+	// list lets one sink have several values.
+	list bool
 	// webhookOnly rejects the flag for other kinds of sink.
 	webhookOnly bool
 	// secret keeps the value out of errors, and lets "none" remove the common setting.
@@ -71,6 +70,7 @@ var overrideFlags = []overrideFlag{
 		name:      "sink-types",
 		noun:      "types",
 		example:   "receipts=InvoicePaid,InvoiceVoided",
+		list:      true,
 		separator: betweenNames,
 		usage: "limit a sink to these event `types`: 'receipts=InvoicePaid,Order*'. Repeat it for several sinks. " +
 			"Without it a sink gets all types, but no events that were received from other services. " +
@@ -81,6 +81,7 @@ var overrideFlags = []overrideFlag{
 		name:    "sink-former-name",
 		noun:    "former name",
 		example: "receipts=webhook",
+		list:    true,
 		usage:   "the `name` that a sink had before this deploy, whose progress it continues: receipts=webhook",
 		set: func(s *overrides, value string) error {
 			s.formerNames = append(s.formerNames, value)
@@ -91,6 +92,7 @@ var overrideFlags = []overrideFlag{
 		name:    "sink-former-subscriber",
 		noun:    "former subscriber",
 		example: "refunds=ledger",
+		list:    true,
 		usage: "the `sink` from which this deploy moves types, with their progress: " +
 			"refunds=ledger, or refunds=ledger:RefundIssued for one of its --sink-types",
 		set: func(s *overrides, value string) error { return s.declare(value, outbox.WithFormerSubscriber) },
@@ -99,6 +101,7 @@ var overrideFlags = []overrideFlag{
 		name:    "sink-unrelated-subscriber",
 		noun:    "unrelated subscriber",
 		example: "audit=ledger",
+		list:    true,
 		usage: "a `sink` that loses types which this sink gains, although they must not move: " +
 			"audit=ledger, or audit=ledger:RefundIssued for one of its --sink-types",
 		set: func(s *overrides, value string) error { return s.declare(value, outbox.WithUnrelatedSubscriber) },
@@ -147,6 +150,7 @@ var overrideFlags = []overrideFlag{
 		name:        "sink-secret",
 		noun:        "secret",
 		example:     "receipts=whsec_…",
+		list:        true,
 		webhookOnly: true,
 		secret:      true,
 		usage:       "a `secret` that replaces the common secrets for one webhook: receipts=whsec_…, or receipts=none",
@@ -159,6 +163,7 @@ var overrideFlags = []overrideFlag{
 		name:        "sink-secret-file",
 		noun:        "file",
 		example:     "receipts=/run/secrets/receipts",
+		list:        true,
 		webhookOnly: true,
 		secret:      true,
 		separator:   betweenNames,
@@ -175,15 +180,13 @@ var overrideFlags = []overrideFlag{
 		secret:      true,
 		separator:   betweenNames,
 		usage:       "a `file` that overrides --webhook-token-file for one webhook: receipts=/run/secrets/token, or receipts=none",
-		set: func(s *overrides, value string) error {
-			s.tokenFiles = slices.Compact(append(s.tokenFiles, value))
-			return setTokenFile(&s.webhook, value)
-		},
+		set:         func(s *overrides, value string) error { return setTokenFile(&s.webhook, value) },
 	},
 	{
 		name:        "sink-header",
 		noun:        "header",
 		example:     "'receipts=X-Api-Key: …'",
+		list:        true,
 		webhookOnly: true,
 		secret:      true,
 		separator:   betweenHeaders,
@@ -212,6 +215,8 @@ func (s *overrides) addTypes(list string) error {
 			return errors.New("an event type is empty: put one comma between types")
 		case strings.ContainsFunc(t, unicode.IsSpace):
 			return fmt.Errorf("%s has a space: put a comma between types, or * for a space in a type", cli.Quote(t))
+		case strings.ContainsAny(t, ";|"):
+			return fmt.Errorf("%s looks like a list: put a comma between types, or * for a ; or | in a type", cli.Quote(t))
 		}
 		s.types = append(s.types, t)
 	}
@@ -265,6 +270,7 @@ type overridesBySink map[string]overrides
 func (p overridesBySink) add(cmd *cobra.Command) {
 	for _, f := range overrideFlags {
 		cmd.Flags().Func(f.name, f.usage, func(text string) error { return p.set(f, text) })
+		cli.MarkRepeatable(cmd.Flags(), f.name) // once for each sink
 	}
 }
 
@@ -276,18 +282,24 @@ func (p overridesBySink) set(f overrideFlag, text string) error {
 				f.quote(spec, "the value"), f.noun, f.example)
 		}
 		s := p[name]
+		if slices.Contains(s.given[f.name], value) {
+			continue
+		}
 		if !f.secret || value != "none" {
 			if err := f.set(&s, value); err != nil {
 				return err
 			}
 		}
-		s.setFlags = append(s.setFlags, f.name)
+		if s.given == nil {
+			s.given = make(map[string][]string)
+		}
+		s.given[f.name] = append(s.given[f.name], value)
 		p[name] = s
 	}
 	return nil
 }
 
-// check rejects overrides that no sink would use.
+// check rejects overrides that no sink would use, or that contradict each other.
 func (p overridesBySink) check(sinks []Named, reject rejectFunc) {
 	var names []string
 	for _, s := range sinks {
@@ -305,37 +317,25 @@ func (p overridesBySink) check(sinks []Named, reject rejectFunc) {
 			}
 		}
 		for _, f := range overrideFlags {
-			if !p[name].isSet(f.name) {
-				continue
-			}
-			if i := slices.Index(names, name); i < 0 {
+			given := p[name].given[f.name]
+			i := slices.Index(names, name)
+			switch {
+			case len(given) == 0:
+			case i < 0:
 				reject(f.name, ": there is no sink %s, only %s",
 					f.quote(name, "of that name"), strings.Join(names, ", "))
-			} else if _, webhook := sinks[i].Sink.(*sink.Webhook); f.webhookOnly && !webhook {
+			case f.webhookOnly && !sinks[i].isWebhook():
 				reject(f.name, " is only for an http:// or https:// sink, and %s is not one", name)
+			case len(given) > 1 && !f.list:
+				reject(f.name, " takes one value for each sink, but got %d for %s: keep one", len(given), name)
+			case len(given) > 1 && f.secret && slices.Contains(given, "none"):
+				reject(f.name, " has both a value and none for %s: keep one", name)
 			}
 		}
 	}
 }
 
-// LogWarnings logs a sink's second token file, and event types that look like a list. Those are not
-// rejected, because a type may contain any character.
-func (f *Flags) LogWarnings(group string, log zerolog.Logger) {
-	for _, name := range slices.Sorted(maps.Keys(f.overrides)) {
-		if len(f.overrides[name].tokenFiles) > 1 {
-			log.Warn().Str("flag", "--sink-token-file").Str("subscriber", groups.Stored(group, name)).
-				Msg("flag_repeated: only the last value applies")
-		}
-		for _, t := range f.overrides[name].types {
-			if strings.ContainsAny(t, ";|") {
-				log.Warn().Str("subscriber", groups.Stored(group, name)).Str("event_type", t).
-					Msg("type_looks_like_a_list: put a comma between types")
-			}
-		}
-	}
-}
-
-func (s overrides) isSet(flag string) bool { return slices.Contains(s.setFlags, flag) }
+func (s overrides) isSet(flag string) bool { return len(s.given[flag]) > 0 }
 
 // applyTo returns the common configuration c with the overrides applied. An override replaces the
 // common value entirely, so that no receiver gets another receiver's credentials.

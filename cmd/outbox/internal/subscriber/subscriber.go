@@ -152,8 +152,7 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 		"the occurred_at to start from: an age (12h, 7d), or a date or time (2026-12-01, 2026-12-01T08:00:00Z)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the events")
 	cli.AddYesFlag(cmd, &yes)
-	cli.MarkFlagOnly(cmd.Flags(), "dry-run")
-	cli.MarkFilter(cmd.Flags(), "since")
+	cli.MarkFlagOnly(cmd.Flags(), "dry-run", "since")
 	return cmd
 }
 

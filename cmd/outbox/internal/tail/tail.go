@@ -76,7 +76,6 @@ unavailable, it reconnects and catches up. -o json prints events as sinks delive
 	flags.VarP(&newest, "lines", "n", "how many of the newest events to show first")
 	flags.BoolVarP(&follow, "follow", "f", true, "keep printing new events")
 	cli.MarkFlagOnly(flags, "lines", "follow", "failed")
-	cli.MarkReadOnly(cmd)
 	output := flagtype.AddOutput(cmd, "text", "json")
 	check := func(*cobra.Command, []string) error {
 		switch {
