@@ -227,3 +227,41 @@ func TestRepeatedSettingOfOneSink(t *testing.T) {
 		expect.Equal(t, flag+" with one value for each sink: exit code", o.code, cli.ExitOK, o.stderr)
 	}
 }
+
+func TestCommonCredentialsReachOneHost(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	file := secretFile(t)
+	for _, c := range []struct{ flag, value, override string }{
+		{"webhook-token-file", file, "--sink-token-file"},
+		{"webhook-header", "X-Key: sesame", "--sink-header"},
+		{"webhook-header", "Authorization: @" + file, "--sink-header"},
+	} {
+		for flags, refused := range map[string]bool{
+			"--sink b=http://127.0.0.2/a":                                      true,
+			"--sink b=http://127.0.0.1:81/a":                                   true,
+			"--sink b=https://127.0.0.1/a":                                     true,
+			"--sink b=https://127.0.0.1:80/a":                                  true,
+			"--sink http://127.0.0.2/sesame":                                   true,
+			"--sink b=http://127.0.0.2 --sink-secret b=none":                   true,
+			"--sink b=http://127.0.0.2 --sink c=http://127.0.0.3 OWN=b=none":   true,
+			"--sink b=http://127.0.0.1/b --sink c=HTTP://127.0.0.1:80/c?d=e":   false,
+			"--sink b=http://127.0.0.2 OWN=b=none":                             false,
+			"--sink b=http://127.0.0.2 --sink c=http://127.0.0.2/c OWN=a=none": false,
+			"--sink discard": false,
+		} {
+			args := strings.Fields("run --dry-run --sink a=http://127.0.0.1/a " + strings.ReplaceAll(flags, "OWN", c.override))
+			variable := cli.VariableName(c.flag)
+			for source, o := range map[string]outcome{
+				"--" + c.flag: outboxOn(t, db, append(args, "--"+c.flag, c.value)...),
+				variable:      execute(t, "", []string{"DATABASE_URL=" + db.URL, variable + "=" + c.value}, args...),
+			} {
+				if refused {
+					o.fails(t, cli.ExitUsage, source+" would reach two hosts", c.override)
+				} else {
+					expect.Equal(t, source+" "+flags+": exit code", o.code, cli.ExitOK, o.stderr)
+				}
+			}
+		}
+	}
+}

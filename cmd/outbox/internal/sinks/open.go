@@ -3,6 +3,9 @@ package sinks
 import (
 	"cmp"
 	"errors"
+	"net"
+	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -101,6 +104,12 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker outbox.Config, data
 		return nil, errors.Join(errs...)
 	}
 
+	for _, pair := range [][2]string{{"webhook-token-file", "sink-token-file"}, {"webhook-header", "sink-header"}} {
+		if cmd.Flags().Changed(pair[0]) {
+			f.checkOneHost(sinks, pair[0], pair[1], reject)
+		}
+	}
+
 	// Reject flags that none of these sinks would use.
 	f.overrides.check(sinks, reject)
 	list := Describe(sinks)
@@ -119,6 +128,32 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker outbox.Config, data
 			"events would be marked as published and reach nobody. Redirect it, or choose --sink discard"))
 	}
 	return sinks, errors.Join(errs...)
+}
+
+// checkOneHost rejects the flag common, which can hold a credential, if it would reach two hosts.
+// It reaches each webhook that has no value of the flag override.
+func (f *Flags) checkOneHost(sinks []Named, common, override string, reject rejectFunc) {
+	reached := slices.DeleteFunc(slices.Clone(sinks), func(s Named) bool {
+		return !s.isWebhook() || f.overrides[s.Name].isSet(override)
+	})
+	for _, s := range reached {
+		if origin(s.String()) != origin(reached[0].String()) {
+			reject(common, " would reach two hosts, those of the sinks %s and %s: use --%s for each sink that needs it",
+				reached[0].Name, s.Name, override)
+			return
+		}
+	}
+}
+
+// origin returns the scheme, host and port of a webhook. Another port can be another receiver, and
+// another scheme can be plain text.
+func origin(address string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		return address
+	}
+	defaultPorts := map[string]string{"http": "80", "https": "443"}
+	return u.Scheme + "://" + net.JoinHostPort(strings.ToLower(u.Hostname()), cmp.Or(u.Port(), defaultPorts[u.Scheme]))
 }
 
 // commonOptions returns the options common to all sinks.
