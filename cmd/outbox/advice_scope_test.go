@@ -170,7 +170,7 @@ func (row adviceRow) run(b *brokenOutbox) {
 // replayWithoutWorker stops the running release, and replays the ledger's events.
 func (b *brokenOutbox) replayWithoutWorker() {
 	b.stop()
-	outboxOn(b.t, b.db, "subscriber", "replay", "--since", "1d", groups.Stored(b.group, "ledger")).succeeds(b.t)
+	outboxOn(b.t, b.db, "subscriber", "replay", "--yes", "--since", "1d", groups.Stored(b.group, "ledger")).succeeds(b.t)
 }
 
 // queueLock makes a migration wait for its lock behind a report.

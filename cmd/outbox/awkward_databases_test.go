@@ -217,13 +217,13 @@ func (t *tour) live() {
 	t.run("events resend 1 --subscriber app/out --yes", "")
 	worker.stdout.waitFor(t.T, lines(4))
 	t.until("SELECT count(*) = 0 FROM events.outbox_owed")
-	t.run("subscriber replay app/out --since 1h", "3")
+	t.run("subscriber replay app/out --since 1h --yes", "3")
 	worker.stdout.waitFor(t.T, lines(7))
 
 	t.db.Exec(t, `SELECT events.schedule(U&'sp\00E4ter', now() + '1 day', 'order', 1, 'Later'), events.schedule('', now(), 'order', 1, 'Reminded')`)
 	worker.stdout.waitFor(t.T, contains("Reminded"))
 	t.run("scheduled list --key-prefix spä", "später")
-	t.run("scheduled cancel später", "1 event")
+	t.run("scheduled cancel später --yes", "1 event")
 
 	receiver := t.start("receive --listen :0")
 	t.serves(receiver.stderr, "GET", "/readyz", "")

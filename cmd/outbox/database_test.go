@@ -34,7 +34,7 @@ func TestServerThatRefuses(t *testing.T) {
 		t.Run(code, func(t *testing.T) {
 			t.Parallel()
 			server := refusingServer(t, code)
-			for _, line := range append(databaseCommands, "migrate up", "migrate down", "migrate status") {
+			for _, line := range append(databaseCommands, "migrate up", "migrate down --yes", "migrate status") {
 				execute(t, "", []string{"DATABASE_URL=" + server}, strings.Fields(line)...).fails(t, cli.ExitFailure, want)
 			}
 		})
@@ -142,13 +142,13 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 		for _, line := range databaseCommands {
 			outboxOn(t, db, strings.Fields(line)...).fails(t, cli.ExitFailure, "`outbox migrate up`")
 		}
-		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "nothing to roll back")
+		outboxOn(t, db, "migrate", "down", "--yes").fails(t, cli.ExitFailure, "nothing to roll back")
 	})
 	t.Run("newer", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		execSQL(t, db, "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER LANGUAGE sql AS 'SELECT 99'")
-		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "99", "newer")
+		outboxOn(t, db, "migrate", "down", "--yes").fails(t, cli.ExitFailure, "99", "newer")
 		if o := outboxOn(t, db, "migrate", "up"); o.code != cli.ExitOK || !strings.Contains(o.stderr, "99") {
 			t.Errorf("migrate up: exit code %d, with the warning %q", o.code, o.stderr)
 		}
@@ -162,7 +162,7 @@ func TestDatabaseThatWillNotDo(t *testing.T) {
 	t.Run("older", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		outboxOn(t, db, "migrate", "down").succeeds(t)
+		outboxOn(t, db, "migrate", "down", "--yes").succeeds(t)
 		outboxOn(t, db, "run", "--sink", "discard").fails(t, cli.ExitFailure, fmt.Sprintf("version %d", migrations.Latest-1), "`outbox migrate up`")
 	})
 	t.Run("without privileges", func(t *testing.T) {
@@ -217,7 +217,7 @@ func TestStandby(t *testing.T) {
 
 	execute(t, "", environ, "run", "--sink", "discard").fails(t, cli.ExitFailure, "the server is a standby", "connect to the primary")
 	execute(t, "", environ, strings.Fields(databaseCommands[2])...).fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary")
-	execute(t, "", environ, "migrate", "down").fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary")
+	execute(t, "", environ, "migrate", "down", "--yes").fails(t, cli.ExitFailure, "is a standby or read-only: connect to the primary")
 	if o := execute(t, "", environ, "status").succeeds(t); !strings.Contains(o.stdout, "This server is a standby\nIt does not see the workers. Ask the primary.") {
 		t.Errorf("status: %s", o.stdout)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 // repeatableFlags lists the flags that keep every value, or one for each sink.
@@ -23,20 +25,123 @@ var repeatableFlags = []string{
 	"events list --data", "dead list --data", "group forget-standby --type", "publish --attribute",
 }
 
-// No command drops the value of a flag.
+// askingCommands holds the commands that delete unfinished work, or repeat effects in bulk. With
+// these arguments, each does so in the database of [unfinishedWork].
+var askingCommands = map[string]string{
+	"dead discard":         "--all",
+	"dead retry":           "--all",
+	"erase":                "--aggregate order/1",
+	"events discard":       "--all",
+	"events pass":          "--state unpublished",
+	"events resend":        "--all",
+	"events retry":         "--all",
+	"group forget":         "shop",
+	"group forget-standby": "shop",
+	"group rename":         "shop store",
+	"migrate down":         "",
+	"scheduled cancel":     "remind",
+	"subscriber forget":    "shop/mail",
+	"subscriber rename":    "shop/mail shop/post",
+	"subscriber replay":    "shop/mail --since 1d",
+}
+
+// otherCommandsByReason lists the commands that have no --yes.
+var otherCommandsByReason = map[string][]string{
+	"it changes nothing": {
+		"audit sql", "catalogue", "dead list", "dead show", "doctor", "events list", "events show", "group list",
+		"migrate roles", "migrate sql", "migrate status", "scheduled list", "sinks", "status", "subscriber list",
+		"tail", "version",
+	},
+	"it neither deletes unfinished work nor repeats effects": {
+		"archive", "audit backfill", "audit create", "bench", "demo", "migrate notify", "migrate up", "pause",
+		"protect", "publish", "receive", "resume", "run",
+	},
+	"its pages ask":                  {"console"},
+	"it needs --confirm with a name": {"reset-copy"},
+}
+
+// Each command asks before it deletes unfinished work or repeats effects in bulk, and none drops
+// the value of a flag.
 func TestEveryCommandAndFlag(t *testing.T) {
 	t.Parallel()
+	others := slices.Concat(slices.Collect(maps.Values(otherCommandsByReason))...)
 	var seen []string
 	everyCommand(t, func(cmd *cobra.Command) {
 		command := cli.CommandName(cmd)
+		seen = append(seen, command)
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			seen = append(seen, command+" --"+f.Name)
 			checkRepeats(t, command, f.Name)
 		})
+		switch args, asks := askingCommands[command]; {
+		case asks:
+			t.Run(command, func(t *testing.T) {
+				t.Parallel()
+				checkAsks(t, strings.Fields(command+" "+args))
+			})
+		case cmd.Flag("yes") != nil:
+			t.Errorf("%s has --yes: add it to askingCommands", command)
+		case !cmd.HasSubCommands() && !slices.Contains(others, command):
+			t.Errorf("add %s to askingCommands, or to otherCommandsByReason", command)
+		}
 	})
-	for _, name := range repeatableFlags {
+	for _, name := range slices.Concat(repeatableFlags, others, slices.Collect(maps.Keys(askingCommands))) {
 		expect.Equal(t, name+" exists", slices.Contains(seen, name), true)
 	}
+}
+
+// unfinishedWork returns a database with a delivered event, a dead letter, a backlog, an event that
+// waits for a dropped type, and a scheduled one.
+func unfinishedWork(t *testing.T) *pgtest.DB {
+	t.Helper()
+	db := pgtest.Database(t)
+	do := func(line string) {
+		t.Helper()
+		o := outboxOn(t, db, strings.Fields(line)...)
+		expect.MustEqual(t, line+": exit code", o.code, cli.ExitOK, o.stderr)
+	}
+	const shop = "run --once --group shop --sink mail=discard --sink post=discard --sink-types post=Paid --sink-types "
+	do("run --once --group store --sink mail=discard")
+	do(shop + "mail=Paid,Refund")
+	execSQL(t, db, "SELECT events.publish('order', 1, 'Paid')")
+	do(shop + "mail=Paid")
+	execSQL(t, db, `SELECT events.publish('order', 1, t) FROM unnest('{Paid,Paid,Refund}'::text[]) t;
+		SELECT events.schedule('remind', '2999-01-01Z', 'order', 1, 'Remind')`)
+	do("events pass 2 --subscriber shop/mail --yes")
+	return db
+}
+
+// allRows returns the content of every table of schema events.
+const allRows = `SELECT string_agg(
+		query_to_xml(format('SELECT r::text FROM events.%I r ORDER BY 1', tablename), true, false, '')::text, '' ORDER BY tablename)
+	FROM pg_tables WHERE schemaname = 'events'`
+
+func checkAsks(t *testing.T, args []string) {
+	t.Helper()
+	db := unfinishedWork(t)
+	before := query[string](t, db, allRows)
+	changed := func(db *pgtest.DB, before string) bool { return query[string](t, db, allRows) != before }
+
+	// An answer in a pipe is no confirmation.
+	o := execute(t, "y\n", []string{"DATABASE_URL=" + db.URL}, args...)
+	expect.Equal(t, "it fails without a terminal", o.code != cli.ExitOK, true)
+	wantText(t, o.stderr, "--yes", "nothing was changed")
+	expect.Equal(t, "changed without a terminal", changed(db, before), false)
+
+	for _, answer := range []string{"n", "y"} {
+		term := startOnTerminal(t, db, 200, nil, args...)
+		_, err := io.WriteString(term.keyboard, answer+"\n")
+		expect.NoError(t, err)
+		expect.Equal(t, "exit code after "+answer, term.ends(t), cli.ExitOK, term.stdout.String())
+		wantText(t, term.stdout.String(), "[y/N]")
+		expect.Equal(t, "changed after "+answer, changed(db, before), answer == "y")
+	}
+
+	db = unfinishedWork(t)
+	before = query[string](t, db, allRows)
+	o = outboxOn(t, db, append(args, "--yes")...)
+	expect.Equal(t, "exit code with --yes", o.code, cli.ExitOK, o.stderr)
+	expect.Equal(t, "changed with --yes", changed(db, before), true)
 }
 
 func checkRepeats(t *testing.T, command, flag string) {

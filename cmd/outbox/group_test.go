@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/cmd/outbox/internal/migrate"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/migrations"
 )
@@ -24,6 +23,7 @@ func arguments(line string) []string {
 
 func TestGroupRenameAndForget(t *testing.T) {
 	t.Parallel()
+	const groupsVersion = 16
 	db := pgtest.Database(t)
 	do := func(line string) outcome { return outboxOn(t, db, arguments(line)...) }
 	do("migrate up").succeeds(t)
@@ -41,19 +41,19 @@ func TestGroupRenameAndForget(t *testing.T) {
 	if o := do("group rename '' billing").succeeds(t); o.stdout != "the subscribers are now billing/out\nstart their workers with --group billing\n" {
 		t.Error(o.stdout)
 	}
-	for range migrations.Latest - migrate.GroupsVersion {
-		do("migrate down").succeeds(t)
+	for range migrations.Latest - groupsVersion {
+		do("migrate down --yes").succeeds(t)
 	}
-	do("migrate down").fails(t, cli.ExitFailure, "would lose the progress of these groups: billing")
+	do("migrate down --yes").fails(t, cli.ExitFailure, "would lose the progress of these groups: billing")
 	do("group forget billing").fails(t, cli.ExitFailure, "outbox migrate up")
 	do("migrate up").succeeds(t)
 	do("group forget billing").fails(t, cli.ExitFailure, "group billing has not received 2 events", "--yes")
 	do("subscriber forget billing/out").fails(t, cli.ExitFailure, "billing/out has not received 2 events", "--yes")
 	do("group forget billing --yes").succeeds(t)
-	for range migrations.Latest - migrate.GroupsVersion {
-		do("migrate down").succeeds(t)
+	for range migrations.Latest - groupsVersion {
+		do("migrate down --yes").succeeds(t)
 	}
-	do("migrate down").succeeds(t)
+	do("migrate down --yes").succeeds(t)
 }
 
 func TestForgottenGroupsHoldNothingBack(t *testing.T) {

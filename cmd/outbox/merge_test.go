@@ -112,9 +112,11 @@ func TestGroupMergeSaysWhatCountsAsHandled(t *testing.T) {
 			registered := query[string](t, b.db, registeredNames)
 			b.answer(line, ": 3 events", "n")
 			eventually(t, b.db, registered, registeredNames)
-			script := advises(t, b.db, line, ": 3 events")
+			advises(t, b.db, line).fails(t, cli.ExitFailure, ": 3 events", "--yes")
+			eventually(t, b.db, registered, registeredNames)
+			script := advises(t, b.db, line+" --yes")
 			if script.code != cli.ExitOK || !strings.HasPrefix(script.stdout, "the subscribers are now") {
-				t.Errorf("without a terminal: %+v", script)
+				t.Errorf("with --yes: %+v", script)
 			}
 		})
 	}

@@ -37,22 +37,21 @@ func TestMigrate(t *testing.T) {
 			t.Errorf("before: %s", o.stdout)
 		}
 		outboxOn(t, db, "migrate", "up").succeeds(t)
-		outboxOn(t, db, "migrate", "down").succeeds(t)
+		outboxOn(t, db, "migrate", "down", "--yes").succeeds(t)
 		o = outboxOn(t, db, "migrate", "status").succeeds(t)
 		if strings.Count(o.stdout, "Z\n") != migrations.Latest-1 || strings.Count(o.stdout, "  pending\n") != 1 {
 			t.Errorf("after: %s", o.stdout)
 		}
 	})
-	t.Run("down takes back one after the other, and asks before the events go", func(t *testing.T) {
+	t.Run("down takes back one after the other", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insert(t, db, 1)
 		for range migrations.Latest - 1 {
-			if o := outboxOn(t, db, "migrate", "down").succeeds(t); !strings.HasPrefix(o.stdout, "rolled back 000") {
+			if o := outboxOn(t, db, "migrate", "down", "--yes").succeeds(t); !strings.HasPrefix(o.stdout, "rolled back 000") {
 				t.Errorf("%s", o.stdout)
 			}
 		}
-		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitUsage, "every event in it is lost: add --yes to confirm")
 		if n := query[int](t, db, "SELECT count(*) FROM events.outbox"); n != 1 {
 			t.Fatalf("%d events", n)
 		}
@@ -65,7 +64,7 @@ func TestMigrate(t *testing.T) {
 		t.Parallel()
 		db := pgtest.EmptyDatabase(t)
 		outboxOn(t, db, "migrate", "up").succeeds(t)
-		outboxOn(t, db, "migrate", "down", "--all").fails(t, cli.ExitUsage, "add --yes to confirm")
+		outboxOn(t, db, "migrate", "down", "--all").fails(t, cli.ExitUsage, "confirm with --yes")
 		if o := outboxOn(t, db, "migrate", "down", "--all", "--yes").succeeds(t); o.stdout != "rolled back everything\n" {
 			t.Errorf("%s", o.stdout)
 		}
@@ -85,7 +84,7 @@ func TestMigrate(t *testing.T) {
 		if o := outboxOn(t, db, "migrate", "status").succeeds(t); !strings.HasPrefix(o.stdout, fmt.Sprintf("schema version %d: the outbox schema was applied by another migration tool", migrations.Latest)) {
 			t.Errorf("status: %s", o.stdout)
 		}
-		outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "applied by another migration tool")
+		outboxOn(t, db, "migrate", "down", "--yes").fails(t, cli.ExitFailure, "applied by another migration tool")
 		execSQL(t, db, "DROP INDEX events.outbox_dead_idx")
 		if o := outboxOn(t, db, "migrate", "up").succeeds(t); !strings.HasPrefix(o.stdout, "repaired index outbox_dead_idx") {
 			t.Errorf("up, damaged: %s", o.stdout)
@@ -232,29 +231,6 @@ func runScript(t *testing.T, db *pgtest.DB, script string) {
 	}
 }
 
-func TestMigrateDownForgetsNoSubscriber(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Database(t)
-	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, paused_at) VALUES ('mail', now())")
-	for range migrations.Latest - 15 { // schema 15 has pauses too
-		outboxOn(t, db, "migrate", "down").succeeds(t)
-	}
-	outboxOn(t, db, "migrate", "down").fails(t, cli.ExitUsage, "migrate down would forget that subscriber mail is paused")
-	outboxOn(t, db, "migrate", "down", "--yes").succeeds(t)
-}
-
-func TestMigrateDownStopsIfItCannotLook(t *testing.T) {
-	t.Parallel()
-	role, db := pgtest.EmptyDatabase(t).AsRole(t)
-	db.Exec(t, "GRANT CREATE ON DATABASE "+db.Name+" TO "+role)
-	outboxOn(t, db, "migrate", "up").succeeds(t)
-	for range migrations.Latest - 15 {
-		outboxOn(t, db, "migrate", "down").succeeds(t)
-	}
-	db.Exec(t, "REVOKE SELECT ON events.outbox_owed FROM "+role)
-	outboxOn(t, db, "migrate", "down").fails(t, cli.ExitFailure, "outbox_owed")
-}
-
 // On the schema of each release, the commands say to migrate, and the migration works.
 // `outbox publish` only inserts a row, like any publisher, and does not read the version.
 func TestCommandsBeforeTheMigration(t *testing.T) {
@@ -266,7 +242,7 @@ func TestCommandsBeforeTheMigration(t *testing.T) {
 	}
 	db := pgtest.Database(t)
 	for version := migrations.Latest - 1; version >= 10; version-- {
-		outboxOn(t, db, "migrate", "down").succeeds(t)
+		outboxOn(t, db, "migrate", "down", "--yes").succeeds(t)
 		if !slices.Contains([]int{10, 15, 18, 25, 26, 28}, version) {
 			continue
 		}

@@ -47,7 +47,7 @@ func TestCommandsNameAMissingSubscriber(t *testing.T) {
 		note := s.group.subscriber("mail") + " is missing: its events wait for a version that has it\n"
 		s.do("events resend 2 --yes --subscriber @mail", "sending 1 event again\n"+note)
 		s.do("subscriber replay @mail --since 1d --dry-run", "would get 2 events of 1 aggregate again\n"+note)
-		s.do("subscriber replay @mail --since 1d", "gets 2 events of 1 aggregate again\n"+note)
+		s.do("subscriber replay @mail --since 1d --yes", "gets 2 events of 1 aggregate again\n"+note)
 		s.do("pause @mail")
 		said := s.do("resume @mail")
 		if said != note {
@@ -55,7 +55,7 @@ func TestCommandsNameAMissingSubscriber(t *testing.T) {
 		}
 		s.deploy(version, "1 2")
 
-		for _, command := range []string{"events resend 1 --yes --subscriber @mail", "subscriber replay @mail --since 1d", "resume @mail"} {
+		for _, command := range []string{"events resend 1 --yes --subscriber @mail", "subscriber replay @mail --since 1d --yes", "resume @mail"} {
 			said := s.do(command)
 			if strings.Contains(said, "missing") {
 				s.t.Errorf("after the subscriber's return, %s says: %s", command, said)

@@ -174,7 +174,7 @@ func TestDocumentedTenantMove(t *testing.T) {
 			m.db.Exec(t, `SELECT events.schedule('remind/' || tenant, '2999-06-01', 'invoice', tenant || ':1', 'InvoiceDue',
 				attributes => jsonb_build_object('tenant', tenant)) FROM unnest(ARRAY['acme', 'globex']) AS tenant`)
 			m.shows("remind/acme")
-			m.operate("scheduled", "cancel", "remind/acme")
+			m.operate("scheduled", "cancel", "remind/acme", "--yes")
 			m.shows()
 		},
 		"no attribute": func(t *testing.T, m tenantMove) {

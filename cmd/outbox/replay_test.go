@@ -9,7 +9,6 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
-// TestSubscriberCommands covers a replay without a terminal.
 func TestReplayAsksOnATerminal(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {

@@ -58,7 +58,7 @@ func TestResetCopy(t *testing.T) {
 		workers = append(workers, startWorker(t, db, arguments("--sink out=stdout "+flags)...))
 	}
 	eventually(t, db, 3, "SELECT count(*) FROM events.outbox_subscriber")
-	outboxOn(t, db, "subscriber", "replay", "out", "--since", "30d").succeeds(t)
+	outboxOn(t, db, "subscriber", "replay", "out", "--since", "30d", "--yes").succeeds(t)
 	execSQL(t, db, "SELECT events.publish('test', 1, 'OfStaging')")
 	for _, w := range workers {
 		if sent := w.stdout.waitFor(t, contains("OfStaging")); strings.Contains(sent, "InvoicePaid") {

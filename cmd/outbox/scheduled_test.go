@@ -25,9 +25,9 @@ func TestScheduled(t *testing.T) {
 	advises(t, db, "status -o json", `"scheduled": 2,`, `"scheduled_overdue": 1,`)
 	advises(t, db, "scheduled list --overdue", `"picky"`, "!remind")
 
-	advises(t, db, "scheduled cancel odd late").fails(t, cli.ExitFailure, "cancelled 1 event; unknown, or published already: late")
+	advises(t, db, "scheduled cancel odd late --yes").fails(t, cli.ExitFailure, "cancelled 1 event; unknown, or published already: late")
 	advises(t, db, "status", "Healthy", "1 event scheduled")
-	advises(t, db, "scheduled cancel remind/17 remind/17", "cancelled 1 event").succeeds(t)
+	advises(t, db, "scheduled cancel remind/17 remind/17 --yes", "cancelled 1 event").succeeds(t)
 	advises(t, db, "scheduled cancel").fails(t, cli.ExitUsage, "KEY")
 	advises(t, db, "scheduled cancel ''").fails(t, cli.ExitUsage, "is empty")
 	advises(t, db, "scheduled list --limit 0").fails(t, cli.ExitUsage, "--limit")

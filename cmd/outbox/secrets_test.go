@@ -104,7 +104,7 @@ func TestUnknownSubscriberShowsNoSecret(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	address := "amqp://ann:" + testSecret + "@example.com/" + testSecret
-	for _, line := range []string{"pause", "resume", "subscriber forget", "subscriber replay --since 1h", "events retry --yes --subscriber"} {
+	for _, line := range []string{"pause", "resume", "subscriber forget", "subscriber replay --since 1h --yes", "events retry --yes --subscriber"} {
 		if o := outboxOn(t, db, append(arguments(line), address)...); !strings.Contains(o.stderr, "there is no subscriber") || strings.Contains(o.stderr, testSecret) {
 			t.Errorf("%s: %+v", line, o)
 		}

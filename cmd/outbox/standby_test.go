@@ -28,7 +28,7 @@ func TestForgetStandby(t *testing.T) {
 		"forgot the subscription of store/mail to Paid, with 2 events\n",
 		"no events wait for a standby of group store\n",
 	} {
-		said := outboxOn(t, db, "group", "forget-standby", "store").succeeds(t).stdout
+		said := outboxOn(t, db, "group", "forget-standby", "store", "--yes").succeeds(t).stdout
 		if said != want {
 			t.Errorf("it says %q, want %q", said, want)
 		}
@@ -46,14 +46,14 @@ func TestForgetStandbyOfOneSubscriberAndType(t *testing.T) {
 		SELECT events.publish('order', 1, t) FROM unnest('{Paid,Paid,Placed,Packed}'::text[]) t`)
 	forget := func(flags, want string) {
 		t.Helper()
-		advises(t, db, "group forget-standby shop "+flags, want)
+		advises(t, db, "group forget-standby shop --yes "+flags, want)
 	}
 	const catchAll = "SELECT count(*) FROM events.outbox_subscriber WHERE '*' = ANY (known_types)"
 
 	// A slip must not end all waits.
 	forget("--subscriber=", "it is empty")
 	forget("--type=", "no such events wait")
-	forget("--subscriber shop/", "no such events wait")
+	forget("--subscriber shop/", "there is no subscriber")
 	forget("--subscriber shop/mail --type Packed", "no such events wait")
 
 	forget("--subscriber shop/mail --type P*", "forgot the subscription of shop/mail to P*, with 1 event")

@@ -49,17 +49,17 @@ func TestSubscriberCommands(t *testing.T) {
 	fails(cli.ExitUsage, "needs one of the commands forget, list, rename, replay")
 	fails(cli.ExitUsage, "a start time is required", "replay", "analytics")
 	fails(cli.ExitUsage, `"yesterday" is neither a time`, "replay", "analytics", "--since", "yesterday")
-	fails(cli.ExitFailure, `there is no subscriber "analysis"; the known ones are analytics, receipts`, "replay", "analysis", "--since", "2d")
+	fails(cli.ExitFailure, `there is no subscriber "analysis"; the known ones are analytics, receipts`, "replay", "analysis", "--since", "2d", "--yes")
 	run("analytics would get 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h", "--dry-run")
-	run("analytics gets 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h")
+	run("analytics gets 3 events of 2 aggregates again", "replay", "analytics", "--since", "60h", "--yes")
 	// Repeating the replay is harmless.
-	run("analytics gets 10 events of 2 aggregates again", "replay", "analytics", "--since", "2001-02-03")
+	run("analytics gets 10 events of 2 aggregates again", "replay", "analytics", "--since", "2001-02-03", "--yes")
 	if o := outboxOn(t, db, "status").succeeds(t); !strings.Contains(o.stdout, "no worker   10") {
 		t.Errorf("%s", o.stdout)
 	}
 	fails(cli.ExitUsage, "give the name of a subscriber, and the new one", "rename", "analytics")
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name) VALUES ('statistics')")
-	run("statistics is now analytics", "rename", "statistics", "analytics") // The merge keeps the replay.
+	run("statistics is now analytics", "rename", "statistics", "analytics", "--yes") // The merge keeps the replay.
 	run("analytics is now reports", "rename", "analytics", "reports")
 	fails(cli.ExitFailure, "reports has not received 10 events, and has 0 dead letters: confirm with --yes", "forget", "reports")
 	run("removed reports", "forget", "reports", "--yes")

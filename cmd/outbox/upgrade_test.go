@@ -117,7 +117,7 @@ func rollBack(r *rollout, old build, forward bool) {
 		r.flows(third, "a")
 	} else {
 		for range migrations.Latest - lastSchema {
-			r.do(thisBuild, "migrate down")
+			r.do(thisBuild, "migrate down --yes")
 		}
 		r.do(old, "migrate up")
 	}

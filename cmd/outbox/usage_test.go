@@ -143,7 +143,7 @@ func TestWrongCommandLine(t *testing.T) {
 		{"step from a newer version", "migrate sql --from 1000", nil, fmt.Sprintf("there is no step from version 1000 to %d", migrations.Latest)},
 		{"step to a newer version", "migrate sql --to 1000", nil, fmt.Sprintf("there is no step from version 0 to 1000: this build knows versions up to %d", migrations.Latest)},
 		{"step from the newest version", fmt.Sprintf("migrate sql --from %d", migrations.Latest), nil, fmt.Sprintf("there is no step from version %d to %[1]d", migrations.Latest)},
-		{"deletion that is not confirmed", "migrate down --all", nil, "every event in it is lost: add --yes to confirm"},
+		{"deletion that is not confirmed", "migrate down --all", nil, "confirm with --yes"},
 		{"deletion confirmed by a variable", "migrate down --all", []string{"OUTBOX_YES=true"}, "OUTBOX_YES is set, but --yes works only as a flag"},
 	}
 	for _, tt := range tests {
@@ -380,7 +380,8 @@ func TestEnvironment(t *testing.T) {
 			"publish --data", "publish --lock-aggregate", "publish --type", "publish --version", "events list --state", "events retry --state", "status --watch", "tail --aggregate", "tail --error-contains", "tail --failed", "tail --follow", "tail --lines", "tail --state", "tail --type", "archive --dry-run", "archive --older-than", "archive --to", "archive --require-audit", "audit backfill --dry-run",
 			"scheduled list --key-prefix", "scheduled list --limit", "scheduled list --overdue", "scheduled list --watch",
 			"erase --aggregate", "erase --dry-run", "erase --yes",
-			"group forget --yes", "group forget-standby --subscriber", "group forget-standby --type",
+			"group forget --yes", "group forget-standby --yes", "group rename --yes", "subscriber rename --yes", "scheduled cancel --yes",
+			"group forget-standby --subscriber", "group forget-standby --type",
 			"group list --watch", "protect --off", "reset-copy --confirm", "reset-copy --database-url",
 			"run --dry-run", "subscriber forget --yes", "subscriber replay --dry-run", "subscriber replay --since",
 			"subscriber replay --yes", "subscriber list --watch",

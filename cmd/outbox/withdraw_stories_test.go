@@ -86,7 +86,7 @@ func (s operatorStory) sendByFilters(subscriber, skipped string) {
 	s.do("dead retry --all --yes")
 	s.do("events retry --type Wrong --yes")
 	s.do("events resend --type Wrong --yes --subscriber @"+subscriber, skipped)
-	s.do("subscriber replay @"+subscriber+" --since 1d", skipped)
+	s.do("subscriber replay @"+subscriber+" --since 1d --yes", skipped)
 }
 
 // answer checks what `events show` says about a subscriber.
@@ -133,7 +133,7 @@ func TestWithdrawalAcrossARollback(t *testing.T) {
 		s.do("dead retry --yes "+action, "retrying 3 events")
 		s.deploy("mail=Paid,Wrong", "2 4 5")
 		s.answer(2, "mail", "delivered")
-		s.do("subscriber replay @mail --since 1d", "5 events")
+		s.do("subscriber replay @mail --since 1d --yes", "5 events")
 	})
 }
 
@@ -146,7 +146,7 @@ func TestWithdrawalAfterItsDiscard(t *testing.T) {
 		s.publish("Wrong", "Paid", "Wrong", "Paid")
 		action := s.withdraw("--subscriber @mail", "made 2 dead letters")
 		s.deploy("mail=Paid,Wrong", "3 5")
-		s.do("subscriber replay @mail --since 1d", "3 events")
+		s.do("subscriber replay @mail --since 1d --yes", "3 events")
 		s.do("dead discard --yes "+action, "discarded 2")
 		s.deploy("mail=Paid,Wrong", "1 3 5")
 
@@ -246,9 +246,9 @@ func TestEndingAReplayTakesNoFirstDelivery(t *testing.T) {
 		s.publish("Paid", "Odd", "Paid")
 		s.deploy("mail=Paid", "1 3")
 		s.do("pause @mail")
-		s.do("subscriber replay @mail --since 1d", "2 events")
+		s.do("subscriber replay @mail --since 1d --yes", "2 events")
 		s.deploy("mail=Paid,Odd", "") // queues event 2
-		s.do("subscriber replay @mail --since 1d")
+		s.do("subscriber replay @mail --since 1d --yes")
 		s.publish("Paid")
 		s.deploy("post=Paid,Odd --sink-former-name=post=mail", "")
 		s.do("status", "post is replaying", "events pass --state replayed")
@@ -257,7 +257,7 @@ func TestEndingAReplayTakesNoFirstDelivery(t *testing.T) {
 		s.deploy("post=Paid,Odd", "2 4")
 		s.do("dead retry --all --yes", "no events match")
 		s.answer(1, "post", "delivered")
-		s.do("subscriber replay @post --since 1d")
+		s.do("subscriber replay @post --since 1d --yes")
 		s.deploy("post=Paid,Odd", "1 2 3 4")
 	})
 }
@@ -269,7 +269,7 @@ func TestEndingAReplayAfterAMove(t *testing.T) {
 		s.deploy("other=Rare mail=Paid,Odd", "1")
 		s.do("pause @mail")
 		s.do("pause @other")
-		s.do("subscriber replay @mail --since 1d")
+		s.do("subscriber replay @mail --since 1d --yes")
 		s.publish("Odd")
 		const moved = "mail=Paid other=Rare,Odd --sink-former-subscriber=other=mail"
 		s.deploy(moved, "")
@@ -290,7 +290,7 @@ func TestEndingAReplayThatHasFailed(t *testing.T) {
 		s.do("events resend 1 --yes")
 		s.do("events pass 1 --yes")
 		s.publish("Paid")
-		s.do("subscriber replay @mail --since 1d", "2 events")
+		s.do("subscriber replay @mail --since 1d --yes", "2 events")
 		s.do("events pass 2 4 --yes")
 		s.do("events pass --state replayed --yes", "took 2 events out")
 		s.deploy("mail=Paid", "")
@@ -306,7 +306,7 @@ func TestWithdrawalAndReplayFollowAGroupsName(t *testing.T) {
 		s.deploy("mail=Paid,Wrong", "1")
 		s.publish("Wrong", "Paid")
 		action := s.withdraw("")
-		s.do("subscriber replay @mail --since 1d", "1 event")
+		s.do("subscriber replay @mail --since 1d --yes", "1 event")
 		outboxOn(s.t, s.db, "group", "rename", string(s.group), "shop").succeeds(s.t)
 		s.group = "shop"
 		s.do("events pass --state replayed --yes", "took 1 event out")
@@ -367,7 +367,7 @@ func TestWithdrawalBesideAReplay(t *testing.T) {
 		s.deploy("mail=Wrong", "")
 		s.publish("Wrong")
 		s.deploy("mail=Wrong", "1")
-		s.do("subscriber replay @mail --since 1d")
+		s.do("subscriber replay @mail --since 1d --yes")
 		s.publish("Wrong")
 		s.withdraw("", "only taken out of it", "made 1 dead letter, and took 1 event out")
 		s.deploy("mail=Wrong", "")

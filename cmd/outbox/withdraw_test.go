@@ -70,14 +70,21 @@ func TestWithdraw(t *testing.T) {
 	})
 }
 
-// A withdrawal fails for an unknown subscriber, so that no script goes on to resume one.
-func TestWithdrawalFromUnknownSubscriber(t *testing.T) {
+// A script must not go on as if a misspelt subscriber had no events.
+func TestUnknownSubscriberFails(t *testing.T) {
 	t.Parallel()
-	db := pgtest.Database(t)
-	insert(t, db, 1)
-	for _, state := range []string{"pending", "unpublished"} {
-		outboxOn(t, db, "events", "pass", "--yes", "--state", state, "--subscriber", "mail").
-			fails(t, cli.ExitFailure, `no subscriber "mail"`)
+	db := unfinishedWork(t)
+	lines := []string{"group forget-standby shop", "group forget-standby shop --yes", "events list", "dead list", "dead list -o json"}
+	for _, command := range []string{
+		"dead retry", "dead retry 2", "dead discard", "events retry", "events resend", "events resend 1", "events pass",
+		"events pass --state pending", "events pass --state unpublished", "dead retry --type None",
+	} {
+		lines = append(lines, command+" --yes", command+" --dry-run")
+	}
+	for _, line := range lines {
+		t.Run(line, func(t *testing.T) {
+			outboxOn(t, db, strings.Fields(line+" --subscriber shop/mial")...).fails(t, cli.ExitFailure, `no subscriber "shop/mial"`, "shop/mail")
+		})
 	}
 }
 

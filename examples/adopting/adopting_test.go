@@ -175,7 +175,7 @@ func (m *move) rollBackCanary() {
 	m.publishRefundPastLedger()
 	canary.stop()
 	m.awaitOutput("outbox status", "forget-standby")
-	m.operate("outbox group forget-standby billing")
+	m.operate("outbox group forget-standby billing --yes")
 
 	// The second canary's refund is not discarded. It waits for the next deploy.
 	canary = m.deploy("worker-refunds")
@@ -199,7 +199,7 @@ func (m *move) rollBackRelease() {
 
 	m.replaceWorker("worker-refunds")
 	m.awaitLedger(m.refunds[1:]...)
-	m.operate("outbox subscriber replay billing/ledger --since 1h")
+	m.operate("outbox subscriber replay billing/ledger --since 1h --yes")
 	m.awaitLedger(m.refunds...)
 
 	// The old dead letters are younger than an hour, but the replay must leave them out.

@@ -72,28 +72,15 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = complete.Arguments(app, complete.EventIDs(s.states...))
 	check := func(cmd *cobra.Command, args []string) error {
-		err := s.check(cmd, args)
-		if !yes && !s.dryRun && !screen.IsTerminal(app.Stdin) {
-			err = errors.Join(err, cli.UsageErrorf("nothing was changed: there is no terminal to ask on, so confirm with --yes (or preview with --dry-run)"))
-		}
-		return err
+		return errors.Join(s.check(cmd, args), app.CheckCanAsk(cmd))
 	}
 
 	confirmAndApply := func(ctx context.Context, conn *pgx.Conn) (done changeResult, err error) {
-		unknown, err := unknownSubscriber(ctx, conn, s.filter)
-		if err != nil {
+		if err := checkSubscriber(ctx, conn, s.filter.Subscriber); err != nil {
 			return done, err
 		}
-		err = s.find(ctx, conn)
-		switch {
-		case unknown != nil && (err != nil || s.withdraws):
-			// A script must not resume a subscriber after a withdrawal that has missed it.
-			return done, unknown
-		case err != nil:
+		if err := s.find(ctx, conn); err != nil {
 			return done, err
-		case unknown != nil && (s.dryRun || len(s.parts) == 0):
-			// Only warn, because scripts rely on exit code 0.
-			app.Warn(unknown.Error(), nil)
 		}
 
 		details, err := c.details(ctx, conn, s)
@@ -198,24 +185,24 @@ func countBySubscriber(parts []states.Part, unnamed string) (lines string) {
 	return lines
 }
 
-// unknownSubscriber looks up the filter's subscriber, and returns an UnknownSubscriberError if
-// there is no such subscriber. The second result is non-nil only if the lookup itself fails.
-func unknownSubscriber(ctx context.Context, conn *pgx.Conn, f inspect.Filter) (*inspect.UnknownSubscriberError, error) {
-	if f.Subscriber == "" {
-		return nil, nil
+// checkSubscriber returns an [*inspect.UnknownSubscriberError] if name is not empty, and no
+// subscriber has it.
+func checkSubscriber(ctx context.Context, conn *pgx.Conn, name string) error {
+	if name == "" {
+		return nil
 	}
 	all, err := database.Queries(conn).KnownSubscribers(ctx, int64(pgnames.SubscriberLock))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	unknown := &inspect.UnknownSubscriberError{Name: f.Subscriber}
+	unknown := &inspect.UnknownSubscriberError{Name: name}
 	for _, s := range all {
-		if s.Name == f.Subscriber {
-			return nil, nil
+		if s.Name == name {
+			return nil
 		}
 		if s.Name != "" {
 			unknown.Known = append(unknown.Known, events.SubscriberLabel(s.Name))
 		}
 	}
-	return unknown, nil
+	return unknown
 }

@@ -97,9 +97,6 @@ func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter insp
 		return nil, err
 	}
 	s.receivers, err = actions.FindReceivers(ctx, conn, ids, filter.Subscriber)
-	if _, unknown := errors.AsType[*inspect.UnknownSubscriberError](err); unknown && (s.dryRun || len(ids) == 0) {
-		err = nil // The caller warns of that.
-	}
 	if err == nil && byFilter {
 		ids, err = s.narrowResend(ctx, conn, filter, ids)
 	}

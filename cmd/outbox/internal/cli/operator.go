@@ -10,7 +10,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/transaction"
 )
@@ -19,6 +21,21 @@ import (
 func AddYesFlag(cmd *cobra.Command, yes *bool) {
 	cmd.Flags().BoolVarP(yes, "yes", "y", false, "do not ask for confirmation")
 	MarkFlagOnly(cmd.Flags(), "yes")
+}
+
+// CheckCanAsk returns a usage error if cmd has neither --yes nor --dry-run, and no terminal to ask
+// on. It suits a command that always asks.
+func (a *App) CheckCanAsk(cmd *cobra.Command) error {
+	isOn := func(f *pflag.Flag) bool { return f != nil && f.Value.String() == "true" }
+	dryRun := cmd.Flag("dry-run")
+	if isOn(cmd.Flag("yes")) || isOn(dryRun) || screen.IsTerminal(a.Stdin) {
+		return nil
+	}
+	advice := "confirm with --yes"
+	if dryRun != nil {
+		advice += " (or preview with --dry-run)"
+	}
+	return UsageErrorf("nothing was changed: there is no terminal to ask on, so %s", advice)
 }
 
 // Confirm asks a question on standard error, and reports whether the answer is y or yes. If not,

@@ -14,7 +14,6 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/manual"
-	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -108,28 +107,34 @@ func newDownCommand(app *cli.App) *cobra.Command {
 		Short: "Roll back the newest migration, or all",
 		Long: `Roll back the newest migration, or all with --all. An adopted table stays.
 
-The oldest migration created events.outbox. Rolling it back deletes every event, so you have to
-confirm it with --yes. Below version 16, --yes is also required while a subscriber is paused or has
-undelivered events. Version 16 cannot be rolled back while there are named groups or missing
-subscribers, nor version 17 while events are scheduled. Rolling back version 27 ends outbox
-protect, with a warning. Stop the workers first. The commands for groups and scheduled events need
-the newest version, so run them before the first rollback.`,
+The command asks first, and needs --yes without a terminal. A rollback deletes what its migration
+has stored, and the oldest migration created events.outbox.
+
+Version 16 cannot be rolled back while there are named groups or missing subscribers, nor version 17
+while events are scheduled. Rolling back version 27 ends outbox protect, with a warning. Stop the
+workers first. The commands for groups and scheduled events need the newest version, so run them
+before the first rollback.`,
 		Example: `  outbox migrate down                roll back the newest migration
   outbox migrate down --all --yes    delete the outbox and all events`,
 	}
 
 	cmd.Flags().BoolVar(&all, "all", false, "roll back all migrations")
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that events are lost")
-	cli.MarkFlagOnly(cmd.Flags(), "all", "yes")
+	cli.MarkFlagOnly(cmd.Flags(), "all")
+	cli.AddYesFlag(cmd, &yes)
 
-	check := func(*cobra.Command, []string) error {
-		if all && !yes {
-			return cli.UsageErrorf("migrate down --all drops events.outbox and every event in it is lost: add --yes to confirm")
-		}
-		return nil
-	}
-
+	check := func(cmd *cobra.Command, _ []string) error { return app.CheckCanAsk(cmd) }
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
+		if !yes {
+			question := "A rollback can lose undelivered events. Roll back the newest migration"
+			if all {
+				question = "Every event is lost. Roll back all migrations"
+			}
+			confirmed, err := app.Confirm(ctx, fmt.Sprintf("%s of database %q at %s?", question, target.Database(), target.Server()))
+			if !confirmed {
+				return err
+			}
+		}
+
 		ctx = withMigrationWarnings(ctx, app)
 		config := target.ConnConfig(target.SessionName)
 		if all {
@@ -138,57 +143,12 @@ the newest version, so run them before the first rollback.`,
 			}
 			return app.Printf("rolled back everything\n")
 		}
-		if !yes {
-			steps, err := migrations.Status(ctx, config)
-			if err != nil {
-				return err
-			}
-			// The first migration creates the table. Check whether it is the only one applied.
-			if !steps[0].AppliedAt.IsZero() && steps[1].AppliedAt.IsZero() {
-				return cli.UsageErrorf("migrate down would roll back %s, which drops events.outbox, and every event in it is lost: add --yes to confirm",
-					steps[0].Name)
-			}
-			if steps[GroupsVersion-1].AppliedAt.IsZero() {
-				if err := checkSubscribersCaughtUp(ctx, target); err != nil {
-					return err
-				}
-			}
-		}
-
 		name, err := migrations.Down(ctx, config)
 		if err != nil {
 			return err
 		}
 		return app.Printf("rolled back %s\n", name)
 	})
-}
-
-// GroupsVersion is the migration that introduced groups. Rolling it back keeps undelivered events
-// and pauses, and has its own safety check.
-const GroupsVersion = 16
-
-// checkSubscribersCaughtUp returns an error if a subscriber is paused or has not received some
-// published events. The next migration to be rolled back may drop the table that records this.
-func checkSubscribersCaughtUp(ctx context.Context, target *database.Target) error {
-	conn, err := target.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer conn.Close(ctx)
-	states, err := database.Queries(conn).SubscriberStates(ctx)
-	if errtext.SQLState(err) == errtext.UndefinedTable { // The schema predates the table.
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("look for subscribers that have undelivered events: %w", err)
-	}
-	for _, s := range states {
-		if s.Owed || s.Paused {
-			return cli.UsageErrorf("migrate down would forget that subscriber %s is paused or has not received events: add --yes to confirm",
-				s.Name)
-		}
-	}
-	return nil
 }
 
 func newStatusCommand(app *cli.App) *cobra.Command {

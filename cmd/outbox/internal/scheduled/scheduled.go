@@ -116,7 +116,8 @@ func (l scheduledList) Footnote() string {
 
 func newCancelCommand(app *cli.App) *cobra.Command {
 	var keys []string
-	check := func(_ *cobra.Command, args []string) error {
+	var yes bool
+	check := func(cmd *cobra.Command, args []string) error {
 		keys = args
 		if len(keys) == 0 {
 			return cli.UsageErrorf("give the KEY of an event: `outbox scheduled list` shows them")
@@ -126,16 +127,26 @@ func newCancelCommand(app *cli.App) *cobra.Command {
 				return cli.UsageErrorf("key %.40q %v", key, err)
 			}
 		}
-		return nil
+		return app.CheckCanAsk(cmd)
 	}
 
-	return database.OutboxCommand(app, &cobra.Command{
-		Use:     "cancel KEY...",
-		Short:   "Delete scheduled events, so that they are never published",
-		Long:    "Delete scheduled events, so that they are never published. If a key has no event, the command cancels the others and fails.",
+	cmd := &cobra.Command{
+		Use:   "cancel KEY...",
+		Short: "Delete scheduled events, so that they are never published",
+		Long: `Delete scheduled events, so that they are never published. The command asks first, and
+needs --yes without a terminal. If a key has no event, it cancels the others and fails.`,
 		Example: "  outbox scheduled cancel remind/17",
 		Args:    cobra.ArbitraryArgs,
-	}, check, func(ctx context.Context, conn *pgx.Conn) error {
+	}
+	cli.AddYesFlag(cmd, &yes)
+
+	return database.OutboxCommand(app, cmd, check, func(ctx context.Context, conn *pgx.Conn) error {
+		if !yes {
+			confirmed, err := app.Confirm(ctx, "Cancel "+words.Clean(strings.Join(keys, ", "))+"? A cancelled event is never published.")
+			if !confirmed {
+				return err
+			}
+		}
 		cancelled, err := actions.CancelScheduled(ctx, conn, keys...)
 		if err != nil {
 			return err

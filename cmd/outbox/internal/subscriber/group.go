@@ -16,6 +16,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/actions"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -35,7 +36,8 @@ program with its replicas. A program without --group is the unnamed group, which
 }
 
 func newGroupRenameCommand(app *cli.App) *cobra.Command {
-	return groupCommand(app, &cobra.Command{
+	var yes bool
+	cmd := groupCommand(app, &cobra.Command{
 		Use:   "rename GROUP NEW-NAME",
 		Short: "Rename a group, or name the unnamed group",
 		Long: `Rename a group. Its subscribers keep their progress, retries, dead letters and
@@ -45,7 +47,8 @@ can keep running. The unnamed group is written ''.
 If the service has run with the new name already, do not start the old version, which would handle
 the new group's events again. Stop the workers and run this command. The two groups then merge, if
 they have a subscriber of the same name: an event that it has handled in either group stays handled.
-The command says how many events only one of them has handled, and asks first on a terminal.
+The command says how many events only one of them has handled, and asks first. Without a terminal, a
+merge needs --yes.
 
 If an event was a dead letter when you gave the unnamed group a name, the console may be unable to
 tell later whether a subscriber has received that event.`,
@@ -53,7 +56,7 @@ tell later whether a subscriber has received that event.`,
   outbox group rename billing invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
 		var subscribers []string
-		renamed, err := renameGroup(ctx, app, conn, names[0], names[1], func(db transaction.DB) (err error) {
+		renamed, err := renameGroup(ctx, app, conn, names[0], names[1], yes, func(db transaction.DB) (err error) {
 			subscribers, err = actions.RenameGroup(ctx, db, names[0], names[1])
 			return err
 		})
@@ -67,6 +70,8 @@ tell later whether a subscriber has received that event.`,
 		return app.Printf("the subscribers are now %s\nstart their workers %s\n",
 			words.Clean(strings.Join(subscribers, ", ")), how)
 	})
+	cli.AddYesFlag(cmd, &yes)
+	return cmd
 }
 
 func newGroupForgetCommand(app *cli.App) *cobra.Command {
@@ -106,6 +111,7 @@ group is written ''.`,
 func newForgetStandbyCommand(app *cli.App) *cobra.Command {
 	var subscriber string
 	var types []string
+	var yes bool
 	cmd := groupCommand(app, &cobra.Command{
 		Use:   "forget-standby GROUP",
 		Short: "Stop keeping events for a dropped type or an abandoned deploy",
@@ -114,6 +120,7 @@ has dropped their type, or if only a standby has subscribed to it.
 
 Without flags, the command ends all waits of the group. ` + "`outbox status`" + ` prints the flags
 for each wait. The group's workers can keep running. The unnamed group is written ''.
+If events wait, the command asks first, and needs --yes without a terminal.
 
 Later events of the type are then skipped, and a later version with those subscriptions does not get
 the earlier events. They stay in the table, for ` + "`outbox events resend`" + `.
@@ -124,9 +131,20 @@ handler.`,
 		Example: `  outbox group forget-standby billing --subscriber billing/mail --type UserSignedUp
   outbox group forget-standby billing`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
+		if !yes {
+			if confirmed, err := confirmEndOfWaits(ctx, app, conn, names[0], subscriber, types); !confirmed {
+				return err
+			}
+		}
 		ended, err := actions.ForgetAwaited(ctx, conn, names[0], subscriber, types)
 		if err != nil {
 			return err
+		}
+		if len(ended) == 0 && subscriber != "" {
+			name := groups.Stored(names[0], groups.Local(names[0], subscriber))
+			if err := inspect.CheckSubscriberExists(ctx, database.Queries(conn), name); err != nil {
+				return err
+			}
 		}
 		if len(ended) == 0 && (subscriber != "" || len(types) > 0) {
 			return app.Printf("no such events wait in %s: see `outbox subscriber list`\n", groupLabel(names[0]))
@@ -147,7 +165,27 @@ handler.`,
 	cmd.Flags().StringArrayVar(&types, "type", nil, "only the wait for this `TYPE` or pattern, exactly as it was subscribed; can be repeated")
 	cli.MarkFlagOnly(cmd.Flags(), "type")
 	complete.Flag(app, cmd, "subscriber", complete.Subscribers)
+	cli.AddYesFlag(cmd, &yes)
 	return cmd
+}
+
+// confirmEndOfWaits reports whether the selected waits may end. If they have events, the user must
+// confirm.
+func confirmEndOfWaits(ctx context.Context, app *cli.App, conn *pgx.Conn, group, subscriber string, types []string) (bool, error) {
+	var losses []string
+	err := tryOut(ctx, conn, func(tx pgx.Tx) error {
+		ended, err := actions.ForgetAwaited(ctx, tx, group, subscriber, types)
+		for _, awaited := range ended {
+			if awaited.Events.N > 0 || awaited.Events.AtLeast {
+				losses = append(losses, words.Clean(awaited.Subscriber)+" would never get "+awaited.Events.Of("waiting event"))
+			}
+		}
+		return err
+	})
+	if err != nil || len(losses) == 0 {
+		return err == nil, err
+	}
+	return confirm(ctx, app, strings.Join(losses, ", and "), "Stop waiting anyway?")
 }
 
 func groupLabel(name string) string { return "group " + cmp.Or(name, "''") }

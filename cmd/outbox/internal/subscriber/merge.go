@@ -29,14 +29,14 @@ type merge struct {
 }
 
 // renameGroup calls rename for a group, and reports whether it has. See [merge.run].
-func renameGroup(ctx context.Context, app *cli.App, conn *pgx.Conn, group, newName string, rename func(transaction.DB) error) (bool, error) {
+func renameGroup(ctx context.Context, app *cli.App, conn *pgx.Conn, group, newName string, yes bool, rename func(transaction.DB) error) (bool, error) {
 	all, err := database.Queries(conn).GroupsToChange(ctx)
 	if err != nil {
 		return false, err
 	}
 	from := slices.IndexFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.Name == group })
 	taken := slices.ContainsFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return g.Name == newName })
-	if from < 0 || !taken {
+	if yes || from < 0 || !taken {
 		return true, rename(conn)
 	}
 	m := merge{target: groupLabel(newName), group: group, newGroup: newName, newNames: make(map[string]string), rename: rename}
@@ -47,45 +47,33 @@ func renameGroup(ctx context.Context, app *cli.App, conn *pgx.Conn, group, newNa
 }
 
 // renameSubscriber renames a subscriber, and reports whether it has. See [merge.run].
-func renameSubscriber(ctx context.Context, app *cli.App, conn *pgx.Conn, name, newName string) (bool, error) {
+func renameSubscriber(ctx context.Context, app *cli.App, conn *pgx.Conn, name, newName string, yes bool) (bool, error) {
 	all, err := database.Queries(conn).GroupsToChange(ctx)
 	if err != nil {
 		return false, err
 	}
 	rename := func(db transaction.DB) error { return actions.Rename(ctx, db, name, newName) }
 	i := slices.IndexFunc(all, func(g eventsdb.GroupsToChangeRow) bool { return slices.Contains(g.Subscribers, newName) })
-	if i < 0 || name == newName {
+	if yes || i < 0 || name == newName {
 		return true, rename(conn)
 	}
 	m := merge{words.Clean(newName), all[i].Name, all[i].Name, map[string]string{name: newName}, rename}
 	return m.run(ctx, app, conn)
 }
 
-// run merges, and says how many events that counts as handled. On a terminal, the user must confirm
-// the result of a trial, which is rolled back so that no lock is held during the question.
+// run says how many events the merge counts as handled, and merges if the user confirms that.
 func (m merge) run(ctx context.Context, app *cli.App, conn *pgx.Conn) (bool, error) {
-	tx, err := pgsession.Begin(ctx, conn, pgsession.Writing)
-	if err != nil {
-		return false, err
-	}
-	defer tx.Rollback(ctx) //nolint:errcheck // a failure closes the connection
-	handled, err := m.renameAndCount(ctx, tx)
+	var handled int
+	err := tryOut(ctx, conn, func(tx pgx.Tx) (err error) {
+		handled, err = m.renameAndCount(ctx, tx)
+		return err
+	})
 	if err != nil {
 		return false, err
 	}
 	effect := fmt.Sprintf("%s exists, so the two merge: %s that only one of them has handled will count as handled",
 		m.target, screen.Count(handled, "event"))
-	if !screen.IsTerminal(app.Stdin) || !screen.IsTerminal(app.Stderr) {
-		if handled > 0 { // Only warn, because scripts rely on the output and the exit code.
-			app.Warn(effect, nil)
-		}
-		return true, tx.Commit(ctx)
-	}
-
-	if err := tx.Rollback(ctx); err != nil {
-		return false, err
-	}
-	confirmed, err := app.Confirm(ctx, effect+". Merge them?")
+	confirmed, err := confirm(ctx, app, effect, "Merge them?")
 	if !confirmed {
 		return false, err
 	}

@@ -1,6 +1,7 @@
 package subscriber
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
 // NewPauseCommand returns `outbox pause`.
@@ -104,7 +106,8 @@ then. A backdated event, or an old one that the inbox has just received, can the
 
 Other subscribers are not affected. Dead letters stay as they are, and withdrawn events are skipped.
 Archived events cannot be replayed. Handlers run again, even those that use
-` + "`outbox.TypedTx`" + `, so their effects repeat. On a terminal, the command asks first.
+` + "`outbox.TypedTx`" + `, so their effects repeat. The command asks first, and needs --yes
+without a terminal.
 
 Events that are published during the replay can arrive before the replayed ones, and are then
 delivered again. The replay takes turns with the new events of other aggregates.
@@ -120,7 +123,7 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 			return err
 		}
 		note := change.SkippedNote(skipped, inspect.Filter{Subscriber: name})
-		if !dryRun && !yes && screen.IsTerminal(app.Stdin) && screen.IsTerminal(app.Stderr) {
+		if !dryRun && !yes {
 			confirmed, err := confirmReplay(ctx, app, conn, name, options, note)
 			if !confirmed {
 				return err
@@ -145,7 +148,7 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 		if since.IsZero() {
 			return cli.UsageErrorf("a start time is required: --since 7d, or --since 2026-12-01")
 		}
-		return nil
+		return app.CheckCanAsk(cmd)
 	}
 
 	cmd.Flags().Var(&since, "since",
@@ -183,7 +186,8 @@ func replay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o ac
 }
 
 func newRenameCommand(app *cli.App) *cobra.Command {
-	return subscriberCommand(app, &cobra.Command{
+	var yes bool
+	cmd := subscriberCommand(app, &cobra.Command{
 		Use:   "rename SUBSCRIBER NEW-NAME",
 		Short: "Rename a subscriber",
 		Long: `Rename a subscriber. It keeps its progress and its dead letters. Stop the workers of
@@ -194,8 +198,8 @@ or outbox.WithFormerName in Go.
 
 If the workers have run with the new name already, the two names merge: an event that either has
 handled stays handled, and the old name's retries continue. The command then says how many events
-only one of them has handled, and asks first on a terminal. Declaring the old name in the next
-version merges them too.
+only one of them has handled, and asks first. Without a terminal, a merge needs --yes. Declaring the
+old name in the next version merges them too.
 
 If the undeclared rename has also moved a type to a new subscriber, first merge the two names with
 this command. Then rename that subscriber to NEW-NAME as well, and start the version with the move
@@ -203,12 +207,14 @@ declared.`,
 		Example: `  outbox subscriber rename billing/analytics billing/reports
   outbox subscriber rename mail/receipts mail/invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {
-		renamed, err := renameSubscriber(ctx, app, conn, name, newName)
+		renamed, err := renameSubscriber(ctx, app, conn, name, newName, yes)
 		if !renamed || err != nil {
 			return err
 		}
 		return app.Printf("%s is now %s\n", words.Clean(name), words.Clean(newName))
 	})
+	cli.AddYesFlag(cmd, &yes)
+	return cmd
 }
 
 func newForgetCommand(app *cli.App) *cobra.Command {
@@ -265,10 +271,26 @@ func confirmLoss(ctx context.Context, app *cli.App, conn *pgx.Conn, label string
 	}
 	loss := fmt.Sprintf("%s has not received %s, and has %s",
 		words.Clean(label), screen.Count(lost.Events, "event"), screen.Count(lost.Dead, "dead letter"))
+	return confirm(ctx, app, loss, "Remove it anyway?")
+}
+
+// confirm states the effect of a command, and asks the question. Without a terminal, it fails.
+func confirm(ctx context.Context, app *cli.App, effect, question string) (bool, error) {
 	if !screen.IsTerminal(app.Stdin) {
-		return false, fmt.Errorf("%s: confirm with --yes that it never gets them; nothing was changed", loss)
+		return false, fmt.Errorf("%s: confirm with --yes; nothing was changed", effect)
 	}
-	return app.Confirm(ctx, loss+". Remove it anyway?")
+	return app.Confirm(ctx, effect+". "+question)
+}
+
+// tryOut calls change in a transaction, and rolls it back. A question about the result then holds
+// no lock.
+func tryOut(ctx context.Context, conn *pgx.Conn, change func(pgx.Tx) error) error {
+	tx, err := pgsession.Begin(ctx, conn, pgsession.Writing)
+	if err != nil {
+		return err
+	}
+	err = change(tx)
+	return cmp.Or(err, tx.Rollback(ctx))
 }
 
 // subscriberCommand makes cmd take a subscriber's name and call do. If cmd.Use contains NEW-NAME,

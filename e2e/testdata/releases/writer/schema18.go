@@ -33,7 +33,7 @@ func startGroup(group, subscriber string, since time.Time) (stop func()) {
 func leaveGroupBehind() {
 	stop := startGroup("reports", "totals", time.Time{})
 	stop()
-	command("subscriber", "replay", "reports/totals", "--since", "1h")
+	command("subscriber", "replay", "reports/totals", "--since", "1h", "--yes")
 	sql("DELETE FROM public.calls WHERE subscriber = 'reports/totals'") // the replay repeats them
 }
 
