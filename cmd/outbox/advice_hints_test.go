@@ -201,7 +201,7 @@ func TestAdviceOnNames(t *testing.T) {
 		"renamed subscriber":             {[]string{mail + "shop"}, post + "shop", "subscriber rename", "shop/mail shop/post"},
 		"removed subscriber":             {[]string{mail + "shop"}, post + "shop", "subscriber forget", "shop/mail"},
 		"renamed group":                  {[]string{mail + "shop"}, mail + "store", "group rename", "shop store"},
-		"merged groups":                  {[]string{mail + "shop", post + "store"}, "group rename shop store", "subscriber rename", "shop/mail shop/post"},
+		"merged groups":                  {[]string{mail + "shop", post + "store"}, "group rename shop store --yes", "subscriber rename", "shop/mail shop/post"},
 		"audit beside the unnamed group": {[]string{mail, "audit create"}, post + "store --audit", "group rename", "'' shop && outbox " + mail + "shop"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -103,13 +103,8 @@ func TestAdviceAfterARename(t *testing.T) {
 		advises(t, db, line).succeeds(t)
 		advises(t, db, "dead show 1", "dead, 2 attempts failed")
 	}
-	for line, code := range map[string]int{
-		"dead retry --dry-run": cli.ExitOK, "dead retry --yes": cli.ExitOK, "events resend --dry-run": cli.ExitOK,
-		"dead list": cli.ExitFailure, "dead retry 1 --yes": cli.ExitFailure,
-	} {
-		if o := advises(t, db, line+" --subscriber post", "the known ones are app/post"); o.code != code {
-			t.Errorf("%s: exit code %d", line, o.code)
-		}
+	for _, line := range []string{"dead retry --dry-run", "dead retry --yes", "events resend --dry-run", "dead list", "dead retry 1 --yes"} {
+		advises(t, db, line+" --subscriber post").fails(t, cli.ExitFailure, "the known ones are app/post")
 	}
 	advises(t, db, "events pass --dry-run --subscriber app/post").leavesPending(t)
 	advises(t, db, "group forget app", "has not received 3 events, and has 1 dead letter")
