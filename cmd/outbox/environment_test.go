@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
 func TestValuesAsPeopleTypeThem(t *testing.T) {
@@ -37,20 +38,32 @@ func TestValuesAsPeopleTypeThem(t *testing.T) {
 
 func TestMisspeltVariables(t *testing.T) {
 	t.Parallel()
+	db := pgtest.Database(t)
+	with := func(line string, variables ...string) outcome {
+		return execute(t, "", append(variables, "DATABASE_URL="+db.URL), strings.Fields(line)...)
+	}
 	for typed, meant := range map[string]string{
 		"OUTBOX_CONCURENCY": "CONCURRENCY", "OUTBOX_SNIK": "SINK", "OUTBOX_SINK_URL": "SINK", "outbox_group": "GROUP",
 		"OUTBOX_LOGLEVEL": "LOG_LEVEL", "OUTBOX_RETENTION_DAYS": "RETENTION", "OUTBOX_WEBHOOK_SECRETS": "WEBHOOK_SECRET",
+		"OUTBOX_SINK_TYPE": "SINK_TYPES", "OUTBOX_SINK_2": "SINK", "OUTBOX_CONSOLE_PASSWORD": "CONSOLE_PASSWORD_FILE",
 	} {
-		o := execute(t, "", []string{typed + "=sesame"}, "version")
-		if want := "outbox: " + typed + " is ignored: did you mean OUTBOX_" + meant + "?\n"; o.code != cli.ExitOK || o.stderr != want {
-			t.Errorf("%+v, want %s", o, want)
-		}
-	}
-	quiet := []string{"OUTBOX_MAX_BODY=1", "OUTBOX_SNIK=", "OUTBOX_TEST_DATABASE_URL=x", "OUTBOX_SERVICE_HOST=x", "OUTBOX_AUDIT_PORT=tcp://x:1"}
-	execute(t, "", append(quiet, "OUTBOX_SCHEMA=x"), "version").succeeds(t)
+		with("run --dry-run", "OUTBOX_SINK=discard", typed+"=sesame").
+			fails(t, cli.ExitUsage, typed+" sets nothing, but looks like OUTBOX_"+meant+":")
 
-	log := execute(t, "", append(quiet, "OUTBOX_SCHEMA=x", "OUTBOX_SINKS=x"), "run").stderr
-	if strings.Count(log, "variable_ignored") != 2 || !strings.Contains(log, `"warn","variable":"OUTBOX_SINKS","did_you_mean":"OUTBOX_SINK"`) {
-		t.Errorf("log: %s", log)
+		// These commands would not read the right name either.
+		with("status", typed+"=sesame").succeeds(t)
+		with("version", typed+"=sesame").succeeds(t)
+	}
+	with("archive", "OUTBOX_RETENTION_DAYS=365").fails(t, cli.ExitUsage, "looks like OUTBOX_RETENTION:")
+	with("archive --older-than 365d", "OUTBOX_RETENTION_DAYS=365").succeeds(t)
+	with("migrate up", "OUTBOX_DATABASE_URI=sesame").fails(t, cli.ExitUsage, "looks like OUTBOX_DATABASE_URL:")
+
+	o := with("run --once --sink discard",
+		"OUTBOX_SCHEMA=x", "OUTBOX_SINK_URL=overridden", // Only these two are logged.
+		"OUTBOX_MAX_BODY=1", "OUTBOX_SNIK=", "OUTBOX_TEST_DATABASE_URL=x", "OUTBOX_ENV_OUTBOX_GROUP=x",
+		"OUTBOX_SERVICE_HOST=x", "OUTBOX_AUDIT_SERVICE_PORT_HTTP=1", "OUTBOX_AUDIT_PORT=tcp://x:1",
+		"OUTBOX_SOURCE_PORT=udp://x:1", "OUTBOX_AUDIT_PORT_80_TCP_ADDR=x")
+	if o.code != cli.ExitOK || strings.Count(o.stderr, "variable_ignored") != 2 || strings.Contains(o.stderr, `"warn"`) {
+		t.Errorf("got %+v, want a start, and two lines variable_ignored at level info", o)
 	}
 }

@@ -21,6 +21,8 @@ type App struct {
 
 	// fromEnvironment lists the flags that an environment variable has set.
 	fromEnvironment []string
+	// unknownVariables lists the OUTBOX_ variables that belong to no flag of any command.
+	unknownVariables []string
 	// started is set once the command line has been accepted. Any earlier error is a usage error.
 	started bool
 }
@@ -56,8 +58,7 @@ func (a *App) Attach(root *cobra.Command) {
 	root.SetFlagErrorFunc(a.flagErrors)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		err := a.ReadEnvironment(cmd)
-		err = errors.Join(err, a.checkRepeatedFlags(cmd))
-		a.reportUnknownVariables(cmd)
+		err = errors.Join(err, a.checkRepeatedFlags(cmd), a.checkUnknownVariables(cmd))
 		a.started = err == nil
 		return err
 	}

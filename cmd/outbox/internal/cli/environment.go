@@ -67,13 +67,16 @@ func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 // workerFlag, the equivalent flag of `outbox run`. A worker and a cron job that share one
 // environment then use the same value.
 func (a *App) ReadWorkerVariable(flags *pflag.FlagSet, flag, workerFlag string) error {
+	if flags.Changed(flag) {
+		return nil
+	}
 	variable := VariableName(workerFlag)
-	if value := a.Env[variable]; value != "" && !flags.Changed(flag) {
+	if value := a.Env[variable]; value != "" {
 		if err := flags.Set(flag, value); err != nil {
 			return UsageErrorf("%s: %w", variable, FlagValueError(err))
 		}
 	}
-	return nil
+	return a.rejectMisspellings(variable)
 }
 
 // SetByVariable reports whether the flag got its value from its environment variable.

@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"fmt"
+	"errors"
 	"maps"
 	"math"
 	"regexp"
@@ -16,54 +16,68 @@ import (
 )
 
 // otherVariable matches legitimate OUTBOX_ variables that set no flag. They belong to tests and
-// benchmarks, or Kubernetes defines them for a Service named "outbox…".
-var otherVariable = regexp.MustCompile(`^OUTBOX_((PG|TEST|BENCH)_|UPDATE$|DEBUG_STEP$)|_SERVICE_(HOST|PORT)|_PORT_\d+_`)
+// benchmarks, or Kubernetes and Docker define them for a service named "outbox…".
+var otherVariable = regexp.MustCompile(`^OUTBOX_((PG|TEST|BENCH)_|UPDATE$|DEBUG_STEP$)|_SERVICE_(HOST|PORT)|_PORT_\d+_|_ENV_`)
 
-// reportUnknownVariables warns about each OUTBOX_ variable that looks like a misspelling. Other
-// unknown names may belong to the user's service, so only long-running commands log them, at info
-// level. Values are never shown.
-func (a *App) reportUnknownVariables(cmd *cobra.Command) {
-	if cmd.Name() == cobra.ShellCompRequestCmd {
-		return
+// servicePort matches the value of the variable …_PORT that Kubernetes and Docker define.
+var servicePort = regexp.MustCompile(`^(tcp|udp|sctp)://`)
+
+// checkUnknownVariables rejects each OUTBOX_ variable that looks like a misspelling of one that cmd
+// would read. Other unknown names may belong to the user's service, so long-running commands only
+// log them. Values are never shown.
+func (a *App) checkUnknownVariables(cmd *cobra.Command) error {
+	if _, ignores := cmd.Annotations[NoVariablesAnnotation]; ignores {
+		return nil
 	}
-	var known, settable []string
-	VisitFlags(cmd.Root(), func(f *pflag.Flag) {
-		known = append(known, VariableName(f.Name))
-		if _, excluded := f.Annotations[FlagOnlyAnnotation]; !excluded && f.Name != "help" {
-			settable = append(settable, VariableName(f.Name))
+	known := make(map[string]bool)
+	VisitFlags(cmd.Root(), func(f *pflag.Flag) { known[VariableName(f.Name)] = true })
+	for _, name := range slices.Sorted(maps.Keys(a.Env)) {
+		value := a.Env[name]
+		isPort := strings.HasSuffix(name, "_PORT") && servicePort.MatchString(value)
+		isOurs := strings.HasPrefix(strings.ToUpper(name), "OUTBOX_") && !isPort && !otherVariable.MatchString(name)
+		if isOurs && value != "" && !known[name] {
+			a.unknownVariables = append(a.unknownVariables, name)
+		}
+	}
+
+	var read []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		_, flagOnly := f.Annotations[FlagOnlyAnnotation]
+		overridden := f.Changed && !a.SetByVariable(f.Name)
+		if !flagOnly && !overridden && f.Name != "help" && f.Name != "version" {
+			read = append(read, VariableName(f.Name))
 		}
 	})
-	log, logs := a.commandLogger(cmd)
-	for _, name := range slices.Sorted(maps.Keys(a.Env)) {
-		upper := strings.ToUpper(name)
-		value := a.Env[name]
-		if !strings.HasPrefix(upper, "OUTBOX_") || value == "" || slices.Contains(known, name) {
-			continue
-		}
-		isKubernetesPort := strings.HasSuffix(name, "_PORT") && strings.HasPrefix(value, "tcp://")
-		if isKubernetesPort || otherVariable.MatchString(name) {
-			continue
-		}
-		switch meant := nearestVariable(upper, settable); {
-		case meant == "":
-			log.Info().Str("variable", name).Msg("variable_ignored")
-		case logs:
-			log.Warn().Str("variable", name).Str("did_you_mean", meant).Msg("variable_ignored")
-		default:
-			fmt.Fprintf(a.Stderr, "outbox: %s is ignored: did you mean %s?\n", words.Clean(name), meant)
+	if err := a.rejectMisspellings(read...); err != nil {
+		return err
+	}
+	log := a.commandLogger(cmd)
+	for _, name := range a.unknownVariables {
+		log.Info().Str("variable", name).Msg("variable_ignored")
+	}
+	return nil
+}
+
+// rejectMisspellings returns an error for each unknown variable that resembles one of variables.
+// The intended setting could be a signing secret, a sink's types or the retention.
+func (a *App) rejectMisspellings(variables ...string) (err error) {
+	for _, name := range a.unknownVariables {
+		if meant := nearestVariable(strings.ToUpper(name), variables); meant != "" {
+			err = errors.Join(err, UsageErrorf("the variable %s sets nothing, but looks like %s: correct its name, or unset it", name, meant))
 		}
 	}
+	return err
 }
 
 // commandLogger returns the logger of a long-running command. Other commands get a no-op logger.
-func (a *App) commandLogger(cmd *cobra.Command) (log zerolog.Logger, logs bool) {
+func (a *App) commandLogger(cmd *cobra.Command) zerolog.Logger {
 	switch CommandName(cmd) {
 	case "run":
-		return NewLogger(a.Stderr, cmd.Flag("log-level").Value.String(), cmd.Flag("log-format").Value.String()), true
+		return NewLogger(a.Stderr, cmd.Flag("log-level").Value.String(), cmd.Flag("log-format").Value.String())
 	case "receive", "console":
-		return NewLogger(a.Stderr, "info", "auto"), true
+		return NewLogger(a.Stderr, "info", "auto")
 	}
-	return zerolog.Nop(), false
+	return zerolog.Nop()
 }
 
 // nearestVariable returns the variable that name was probably meant to be, or "". A match differs
