@@ -70,10 +70,7 @@ func newAuthenticator(passwords Passwords, log zerolog.Logger) *authenticator {
 		seed:      maphash.MakeSeed(),
 		browsers:  make(map[string]*visitor),
 	}
-	for name, password := range passwords {
-		if password.warning != "" {
-			log.Warn().Int("line", password.line).Msg("console_password_doubtful: " + password.warning)
-		}
+	for name := range passwords {
 		a.browsers[name] = &visitor{trusted: true, cookie: rand.Text()}
 	}
 	return a

@@ -21,9 +21,8 @@ import (
 type Passwords map[string]consolePassword
 
 type consolePassword struct {
-	hash    [sha256.Size]byte
-	line    int
-	warning string // why the line looks like a mistake, or ""
+	hash [sha256.Size]byte
+	line int
 }
 
 // ReadPasswords reads a password file. It returns nil if file is "".
@@ -58,25 +57,22 @@ func parsePasswords(text []byte) (Passwords, error) {
 			password = name
 			name = ""
 		}
-		if len(password) < 8 {
-			return nil, fmt.Errorf("the password in line %d has fewer than 8 characters", n)
-		}
 		name = strings.TrimSpace(name)
 		password = strings.TrimSpace(password)
 		p := consolePassword{hash: sha256.Sum256([]byte(password)), line: n}
 		switch earlier, twice := list[name]; {
+		case len(password) < 8:
+			return nil, fmt.Errorf("the password in line %d has fewer than 8 characters", n)
 		case hashPattern.MatchString(password):
 			return nil, fmt.Errorf("line %d has a hash, as htpasswd writes it: write the password itself", n)
 		case twice && earlier.hash != p.hash:
-			p.warning = fmt.Sprintf("it replaces line %d", earlier.line)
+			return nil, fmt.Errorf("lines %d and %d have two passwords for one login: keep one", earlier.line, n)
 		case !utf8.Valid(line):
-			p.warning = "it is not UTF-8, which browsers send"
-		case len(password) < 8:
-			p.warning = "the password has fewer than 8 characters"
+			return nil, fmt.Errorf("line %d is not UTF-8, which browsers send: save the file as UTF-8", n)
 		case !named && strings.ContainsAny(strings.TrimRight(password, "="), " \t,;="):
-			p.warning = "it has no colon, so all of it is a token"
+			return nil, fmt.Errorf("line %d has no colon, and does not look like a token: write NAME:PASSWORD, or # before a comment", n)
 		case strings.ContainsAny(password[:1], `"'`), strings.Contains(password, " #"):
-			p.warning = "quotes and comments count as a part of the password"
+			return nil, fmt.Errorf("line %d has quotes or a comment, which would be a part of the password: remove them", n)
 		}
 		list[name] = p
 	}

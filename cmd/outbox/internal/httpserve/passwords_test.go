@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rs/zerolog"
-
 	"github.com/outbox/outbox/internal/lab/testrig/saved"
 )
 
@@ -34,21 +32,22 @@ func TestPeopleInEveryForm(t *testing.T) {
 	}
 }
 
-func TestPeopleInDoubt(t *testing.T) {
+func TestDoubtfulPasswordsAreRefused(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"ana:$apr1$sesame12$0123456789012345678901": "line 1 has a hash",
-		"ana:sesame12\nana:sesame13":                `"line":2,"message":"console_password_doubtful: it replaces line 1`,
+		"ana:sesame12\nana:sesame13":                "lines 1 and 2",
+		"sesame12\nsesame13":                        "lines 1 and 2",
+		"// the sesame team\nana:sesame12":          "line 1 has no colon",
+		"ana:sesame12 # until May":                  "a comment",
 		"ana:sesame12\xe9":                          "not UTF-8",
 		"ana:  sesame":                              "fewer than 8",
 		"ana=sesame12":                              "no colon",
 		`ana:"sesame12"`:                            "quotes",
 	} {
-		var log strings.Builder
 		p, err := parsePasswords([]byte(text))
-		newAuthenticator(p, zerolog.New(&log))
-		if said := fmt.Sprint(err, &log); !strings.Contains(said, want) || strings.Contains(said, "sesame") {
-			t.Errorf("%q: got %s, want %s", text, said, want)
+		if said := fmt.Sprint(err); p != nil || !strings.Contains(said, want) || strings.Contains(said, "sesame") {
+			t.Errorf("%q: got %s, want a refusal with %q", text, said, want)
 		}
 	}
 }
