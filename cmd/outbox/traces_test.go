@@ -357,7 +357,8 @@ func TestWrongTracesVariables(t *testing.T) {
 		{"SPAN_LINK_COUNT_LIMIT=all", "is not a whole number", true},
 		{"TRACES_SAMPLER=sesame", "unsupported sampler", true},
 		{"TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=sesame", "sampler argument: invalid number", true},
-		{"EXPORTER_OTLP_CERTIFICATE=/nonexistent/ca.pem", "open /nonexistent/ca.pem", true},
+		{"EXPORTER_OTLP_CERTIFICATE=/nonexistent/ca.pem", "a certificate is set", false},
+		{"EXPORTER_OTLP_INSECURE=false", "OTEL_EXPORTER_OTLP_INSECURE asks for TLS", false},
 		{"EXPORTER_OTLP_HEADERS=sesame", "parse headers: missing", true},
 		{"RESOURCE_ATTRIBUTES=sesame", "resource: missing value", true},
 	} {

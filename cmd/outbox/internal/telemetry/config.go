@@ -11,13 +11,14 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/values"
 )
 
 // baseEndpoint is the variable with the collector's address for all signals.
 const baseEndpoint = "OTEL_EXPORTER_OTLP_ENDPOINT"
 
 // hostAndPort matches an endpoint without a scheme, such as collector:4317 or [::1]:4317. Only
-// gRPC accepts that form, and only for that form do the INSECURE variables decide on TLS.
+// gRPC accepts that form, and only for that form do the INSECURE variables turn on TLS.
 // https://opentelemetry.io/docs/specs/otel/protocol/exporter/#configuration-options
 var hostAndPort = regexp.MustCompile(`^([\w.-]+|\[[[:xdigit:]:.]+\]):\d+$`)
 
@@ -74,7 +75,10 @@ func readConfig(environment map[string]string) config {
 		return c
 	}
 	protocol := checkOTLP("PROTOCOL", "http/protobuf|http/json|grpc", "one of http/protobuf, http/json, grpc")
-	insecure := checkOTLP("INSECURE", "true|false", "one of true, false")
+	otlp := func(suffix string) string {
+		return cmp.Or(env("OTEL_EXPORTER_OTLP_TRACES_"+suffix), env("OTEL_EXPORTER_OTLP_"+suffix))
+	}
+	insecure := strings.ToLower(otlp("INSECURE"))
 	// The SDK cannot parse an IP address with a port, and would use its default collector instead.
 	if protocol == "grpc" && hostAndPort.MatchString(endpoint) {
 		scheme := "https://"
@@ -98,10 +102,24 @@ func readConfig(environment map[string]string) config {
 		return c
 	}
 
-	if u.Scheme == "http" && insecure == "false" { // Released programs use TLS then.
+	// With http://, the SDK sends plain text in spite of INSECURE=false, or of a certificate that it
+	// cannot read. "0", "no" and other unsupported values may ask for TLS too.
+	allowsPlainText, _ := values.Bool(cmp.Or(insecure, "true"))
+	hasCertificate := otlp("CERTIFICATE")+otlp("CLIENT_CERTIFICATE")+otlp("CLIENT_KEY") != ""
+	switch {
+	case u.Scheme != "http":
+	case !allowsPlainText:
 		c.ignored = append(c.ignored, fmt.Errorf(
-			"OTEL_EXPORTER_OTLP_INSECURE=false does not turn on TLS, because %s begins with http://: write https://", endpointName))
+			"no spans are exported, because OTEL_EXPORTER_OTLP_INSECURE asks for TLS, and %s begins with http://: write https://", endpointName))
+		return c
+	case hasCertificate && protocol == "grpc":
+		u.Scheme = "https"
+	case hasCertificate:
+		c.ignored = append(c.ignored, fmt.Errorf(
+			"no spans are exported, because a certificate is set, and %s begins with http://: write https://", endpointName))
+		return c
 	}
+	checkOTLP("INSECURE", "true|false", "one of true, false")
 	checkOTLP("COMPRESSION", "gzip|none", "one of gzip, none")
 	checkOTLP("TIMEOUT", `\d{1,8}`, "a whole number of milliseconds")
 	for _, name := range []string{"OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_EXPORT_TIMEOUT"} {

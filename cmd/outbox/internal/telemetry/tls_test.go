@@ -86,7 +86,8 @@ func TestSchemeDecidesOnTLS(t *testing.T) {
 		{"HTTPS://HOST/x", "True", encrypted, encrypted},
 		{"http://HOST", "", plainText, plainText},
 		{"http://HOST", "true", plainText, plainText},
-		{"http://HOST", "false", plainText, plainText},
+		{"http://HOST", "false", off, off},
+		{"HTTP://HOST", "False", off, off},
 		{"HOST", "", encrypted, off},
 		{"HOST", "true", plainText, off},
 		{"HOST", "false", encrypted, off},
@@ -103,10 +104,6 @@ func TestSchemeDecidesOnTLS(t *testing.T) {
 					t.Run(variables, func(t *testing.T) {
 						got, warnings := transportOf(t, variables)
 						expect.Equal(t, "transport", got, want)
-						if c.endpoint == "http://HOST" && c.insecure == "false" {
-							expect.Equal(t, "warnings", len(warnings), 1, "the user has asked for TLS")
-							return
-						}
 						expect.List(t, "warnings", warnings, nil)
 					})
 				}
@@ -132,11 +129,21 @@ func TestTLSWithSeveralVariables(t *testing.T) {
 		"ENDPOINT=HOST TRACES_ENDPOINT=https://HOST INSECURE=true":               {encrypted, 0},
 		"TRACES_PROTOCOL=grpc ENDPOINT=HOST INSECURE=true":                       {plainText, 0},
 		"PROTOCOL=grpc TRACES_PROTOCOL=http/json ENDPOINT=HOST INSECURE=true":    {off, 0},
+		"PROTOCOL=grpc ENDPOINT=HOST INSECURE=true TRACES_INSECURE=no":           {encrypted, 1},
+		"ENDPOINT=http://HOST INSECURE=true TRACES_INSECURE=false":               {off, 0},
+		"ENDPOINT=http://HOST INSECURE=false TRACES_INSECURE=true":               {plainText, 0},
+		"ENDPOINT=http://HOST INSECURE=0":                                        {off, 0},
+		"PROTOCOL=grpc ENDPOINT=http://HOST TRACES_INSECURE=no":                  {off, 0},
 
-		// Whoever sets a certificate expects TLS, so the SDK never sends plain text then.
+		// Whoever sets a certificate expects TLS, even if its file cannot be read.
 		"PROTOCOL=grpc ENDPOINT=http://HOST CERTIFICATE=PEM":                              {encrypted, 0},
 		"PROTOCOL=grpc ENDPOINT=HOST INSECURE=true TRACES_CERTIFICATE=PEM":                {encrypted, 0},
 		"PROTOCOL=grpc ENDPOINT=HOST INSECURE=true CLIENT_CERTIFICATE=PEM CLIENT_KEY=PEM": {encrypted, 0},
+		"ENDPOINT=https://HOST CERTIFICATE=PEM.missing":                                   {encrypted, 1},
+		"PROTOCOL=grpc ENDPOINT=http://HOST CERTIFICATE=PEM.missing":                      {encrypted, 1},
+		"PROTOCOL=grpc ENDPOINT=HOST INSECURE=true TRACES_CLIENT_CERTIFICATE=PEM":         {encrypted, 0},
+		"ENDPOINT=http://HOST CERTIFICATE=PEM.missing":                                    {off, 0},
+		"ENDPOINT=http://HOST CLIENT_KEY=PEM":                                             {off, 0},
 		"ENDPOINT=http://HOST CERTIFICATE=PEM":                                            {off, 0},
 	} {
 		t.Run(variables, func(t *testing.T) {
