@@ -58,6 +58,7 @@ func checkReplicasWith(t *testing.T, logins pgtest.Logins) {
 		expect.Equal(t, "the remedy is a grant", strings.Contains(f.Do, "GRANT"), false, "no grant would help")
 	default:
 		expect.MustEqual(t, "the result", f.Result, doctor.ResultNote)
+		wantText(t, f.Do, "GRANT pg_monitor, ") // A hosted server's administrator can grant that.
 		db.Exec(t, f.Do)
 		expect.Equal(t, "the finding after "+f.Do, workersFinding(t, db).Text, "2 workers deliver")
 	}

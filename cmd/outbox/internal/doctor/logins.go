@@ -81,7 +81,7 @@ func takeoverGrant(denied []eventsdb.SessionAccessRow) string {
 		}
 		roles = append(roles, pgx.Identifier{a.Role}.Sanitize())
 	}
-	return fmt.Sprintf("GRANT pg_read_all_stats, pg_signal_backend TO %s;", strings.Join(slices.Compact(roles), ", "))
+	return fmt.Sprintf("GRANT pg_monitor, pg_signal_backend TO %s;", strings.Join(slices.Compact(roles), ", "))
 }
 
 // monitorGrant returns the SQL that lets the current role see all sessions. pg_read_all_stats would
