@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
@@ -59,5 +60,53 @@ func TestEraseFailsForAnUntidyName(t *testing.T) {
 	outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/43 ").succeeds(t)
 	if left := query[string](t, db, "SELECT string_agg(payload #>> '{metadata,aggregate_key}', ',') FROM events.outbox"); left != "42" {
 		t.Errorf("left: %q", left)
+	}
+}
+
+func TestEraseFailsForAnUnknownType(t *testing.T) {
+	t.Parallel()
+	const (
+		publish  = "SELECT events.publish('customer', 1, 'Changed')"
+		backdate = "UPDATE events.outbox SET published_at = now() - interval '1 year'"
+	)
+	// Each history leaves one trace of the type.
+	for name, steps := range map[string][]string{
+		"an event":           {publish},
+		"a scheduled event":  {"SELECT events.schedule('k', '2999-01-01Z', 'customer', 1, 'Remind')"},
+		"an earlier erasure": {publish, "outbox erase --yes --aggregate customer/1"},
+		"the audit":          {publish, backdate, "outbox audit create", "outbox audit backfill", "outbox archive"},
+		"an archive's table": {publish, backdate, "outbox archive --to table:public.old"},
+		"a discarded event":  {publish, "UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity'", "outbox dead discard --all --yes"},
+		"the catalogue":      {publish, "outbox run --once --sink discard", "DELETE FROM events.outbox"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/1").fails(t, cli.ExitFailure, `aggregate type "customer"`)
+			for _, step := range steps {
+				if line, isCommand := strings.CutPrefix(step, "outbox "); isCommand {
+					o := outboxOn(t, db, strings.Fields(line)...)
+					expect.MustEqual(t, step+": exit code", o.code, cli.ExitOK, o.stderr)
+				} else {
+					execSQL(t, db, step)
+				}
+			}
+			expect.Equal(t, "an event is left", query[bool](t, db, "SELECT EXISTS (SELECT FROM events.outbox)"), name == "an event")
+
+			for _, flags := range []string{"--yes", "--dry-run", ""} {
+				erase := func(aggregate string) outcome {
+					return outboxOn(t, db, strings.Fields("erase --aggregate "+aggregate+" "+flags)...)
+				}
+				for _, unknown := range []string{"customers", "Customer", "custom", "%"} {
+					erase(unknown+"/1").fails(t, cli.ExitFailure, `no event has the aggregate type "`+unknown+`"`, "nothing was changed")
+				}
+				for _, absent := range []string{"customer/2", "customer/eu/2", "customer/" + invoice} {
+					wantText(t, erase(absent).succeeds(t).stdout, "found no data")
+				}
+			}
+			for range 2 {
+				outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/1").succeeds(t)
+			}
+		})
 	}
 }

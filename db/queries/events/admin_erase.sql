@@ -76,6 +76,24 @@ FROM events.outbox o
 WHERE o.aggregate_type = sqlc.arg(aggregate_type)
     AND o.aggregate_id = sqlc.arg(aggregate_id);
 
+-- name: KnowsAggregateType :one
+-- Reports whether an event, a scheduled event, the catalogue or the record of an erasure has one of
+-- the aggregate types. That record is TYPE/UUID. The last three tables are scanned, but only if
+-- events.outbox has no such event.
+-- Index: outbox_aggregate_idx.
+SELECT (
+    EXISTS (SELECT FROM events.outbox o WHERE o.aggregate_type = ANY (sqlc.arg(types)::text[]))
+        OR EXISTS (SELECT FROM events.outbox_type t WHERE t.aggregate_types && sqlc.arg(types)::text[])
+        OR EXISTS (
+            SELECT FROM events.outbox_scheduled s
+            WHERE s.aggregate_type = ANY (sqlc.arg(types)::text[])
+        )
+        OR EXISTS (
+            SELECT FROM events.outbox_action a
+            WHERE a.verb = 'erase' AND left(a.about, -37) = ANY (sqlc.arg(types)::text[])
+        )
+)::boolean AS known;
+
 -- name: RefusedMessages :many
 -- Returns all refused messages, so that the caller can find those about the aggregate.
 -- Index: outbox_event_type_occurred_idx.

@@ -364,6 +364,32 @@ func (q *Queries) EventsOfAggregate(ctx context.Context, arg EventsOfAggregatePa
 	return items, nil
 }
 
+const KnowsAggregateType = `-- name: KnowsAggregateType :one
+SELECT (
+    EXISTS (SELECT FROM events.outbox o WHERE o.aggregate_type = ANY ($1::text[]))
+        OR EXISTS (SELECT FROM events.outbox_type t WHERE t.aggregate_types && $1::text[])
+        OR EXISTS (
+            SELECT FROM events.outbox_scheduled s
+            WHERE s.aggregate_type = ANY ($1::text[])
+        )
+        OR EXISTS (
+            SELECT FROM events.outbox_action a
+            WHERE a.verb = 'erase' AND left(a.about, -37) = ANY ($1::text[])
+        )
+)::boolean AS known
+`
+
+// Reports whether an event, a scheduled event, the catalogue or the record of an erasure has one of
+// the aggregate types. That record is TYPE/UUID. The last three tables are scanned, but only if
+// events.outbox has no such event.
+// Index: outbox_aggregate_idx.
+func (q *Queries) KnowsAggregateType(ctx context.Context, types []string) (bool, error) {
+	row := q.db.QueryRow(ctx, KnowsAggregateType, types)
+	var known bool
+	err := row.Scan(&known)
+	return known, err
+}
+
 const LockAggregate = `-- name: LockAggregate :many
 SELECT
     o.id,

@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/values"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/erase"
 	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
@@ -45,6 +46,9 @@ that was used with --to. It records who has erased which aggregate id. Running w
 events that they have queued.
 
 ` + eraseLimitations + `
+
+An aggregate without data is no error, so you can repeat an erasure. But the command exits with 1 if
+the database has no trace of the aggregate's type, which is then probably misspelt.
 
 It scans all tables of copies, and deletes in one transaction, so that no worker can copy a
 half-erased event. For a large aggregate, that takes seconds. If a table of copies rejects the
@@ -95,6 +99,9 @@ func (e *eraser) run(ctx context.Context, conn *pgx.Conn) error {
 	if err := e.checkSpelling(ctx, conn); err != nil {
 		return err
 	}
+	if err := e.checkType(ctx, conn); err != nil {
+		return cli.NothingChanged(ctx, err)
+	}
 	if e.dryRun || !e.yes {
 		if confirmed, err := e.preview(ctx, conn); !confirmed {
 			return err
@@ -118,14 +125,31 @@ func (e *eraser) checkSpelling(ctx context.Context, conn *pgx.Conn) error {
 		parts[i] = values.Bare(string(input.Trim([]byte(part))))
 	}
 	tidy := strings.Join(parts, "/")
-	if tidy == e.aggregate {
+	if tidy == e.aggregate || !e.findsNothing(ctx, conn) {
 		return nil
-	}
-	if found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true}); err != nil || found.Rows() > 0 {
-		return nil // The erasure itself will report any error.
 	}
 	return cli.UsageErrorf("found no data of %s, which has white space or quotes: did you mean %s?",
 		cli.Quote(e.aggregate), cli.Quote(tidy))
+}
+
+// checkType rejects an aggregate type of which the database has no trace, because "found no data"
+// would hide a misspelling.
+func (e *eraser) checkType(ctx context.Context, conn *pgx.Conn) error {
+	known, err := erase.KnowsType(ctx, conn, e.aggregate)
+	// A message that the inbox has refused can be about an aggregate of an unknown type.
+	if err != nil || known || !e.findsNothing(ctx, conn) {
+		return err
+	}
+	aggregateType, _, _ := strings.Cut(e.aggregate, "/")
+	return fmt.Errorf("no event has the aggregate type %s, so check its spelling with `outbox events list --state all -o wide`",
+		cli.Quote(aggregateType))
+}
+
+// findsNothing reports whether a dry run succeeds, and finds no data. The erasure itself will
+// report any error.
+func (e *eraser) findsNothing(ctx context.Context, conn *pgx.Conn) bool {
+	found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true})
+	return err == nil && found.Rows() == 0
 }
 
 // preview prints the row counts, and reports whether the user confirms the erasure.
