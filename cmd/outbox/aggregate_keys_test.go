@@ -36,27 +36,30 @@ func TestPublishTellsKeysFromUUIDs(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	digits := strings.ReplaceAll(invoice, "-", "")
-	for _, tt := range []struct {
-		given, meant string
-		warnings     int
-	}{
-		{strings.ToUpper(invoice), invoice, 0},
-		{"a" + invoice + "7", "a" + invoice + "7", 0},
-		{digits, invoice, 1},
-		{"{" + invoice + "}", invoice, 1},
+	for given, refused := range map[string]bool{
+		strings.ToUpper(invoice): false,
+		"a" + invoice + "7":      false,
+		digits:                   true,
+		"{" + invoice + "}":      true,
+		"urn:uuid:" + invoice:    true,
 	} {
-		line := `{"aggregate_type": "order", "aggregate_id": "` + tt.given + `", "type": "Paid", "data": {}}` + "\n"
+		line := `{"aggregate_type": "order", "aggregate_id": "` + given + `", "type": "Paid", "data": {}}` + "\n"
 		for _, o := range []outcome{
-			outboxOn(t, db, "publish", "--aggregate-type", "order", "--aggregate-id", tt.given, "--type", "Paid", "--data", "{}"),
+			outboxOn(t, db, "publish", "--aggregate-type", "order", "--aggregate-id", given, "--type", "Paid", "--data", "{}"),
 			execute(t, line+line, []string{"DATABASE_URL=" + db.URL}, "publish"),
 		} {
-			if o.code != cli.ExitOK || strings.Count(o.stderr, "is read as the UUID "+invoice) != tt.warnings {
-				t.Errorf("%s: %+v", tt.given, o)
+			if (o.code != cli.ExitOK) != refused || strings.Contains(o.stderr, "can be a UUID or a key") != refused {
+				t.Errorf("%s: %+v", given, o)
 			}
 		}
+		want := 3
+		if refused {
+			want = 0
+		}
+		eventually(t, db, want, "SELECT count(*) FROM events.outbox")
 		if n := query[int](t, db, `WITH gone AS (DELETE FROM events.outbox RETURNING aggregate_id)
-			SELECT count(*) FROM gone WHERE aggregate_id = events.aggregate_id('order', $1::text)`, tt.meant); n != 3 {
-			t.Errorf("%s: %d events are about %s", tt.given, n, tt.meant)
+			SELECT count(*) FROM gone WHERE aggregate_id = events.aggregate_id('order', $1::text)`, given); n != want {
+			t.Errorf("%d events are about %s, want %d", n, given, want)
 		}
 	}
 }

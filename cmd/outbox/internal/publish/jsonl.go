@@ -34,7 +34,6 @@ const batchTimeout = 100 * time.Millisecond
 type batchReader struct {
 	lines  <-chan line
 	isFile bool // All lines of a file are available, so batchTimeout does not apply.
-	warn   func(text string)
 }
 
 // line is one line that is not blank, or the error that ended reading.
@@ -45,7 +44,7 @@ type line struct {
 
 // newBatchReader starts a goroutine that reads r. It exits at the end of r or when ctx is
 // cancelled, but cannot interrupt a blocked read.
-func newBatchReader(ctx context.Context, r io.Reader, warn func(string)) batchReader {
+func newBatchReader(ctx context.Context, r io.Reader) batchReader {
 	seeker, isFile := r.(io.Seeker)
 	if isFile {
 		_, err := seeker.Seek(0, io.SeekCurrent) // Seek fails for a pipe.
@@ -62,7 +61,7 @@ func newBatchReader(ctx context.Context, r io.Reader, warn func(string)) batchRe
 			}
 		}
 	}()
-	return batchReader{lines, isFile, warn}
+	return batchReader{lines, isFile}
 }
 
 // batch holds the messages of one transaction, and their line numbers.
@@ -86,7 +85,7 @@ func (b batchReader) next(ctx context.Context) (*batch, error) {
 			if !more || l.err != nil {
 				return batch, l.err
 			}
-			m, err := parseLine(l.Text, b.warn)
+			m, err := parseLine(l.Text)
 			if err != nil {
 				return nil, fmt.Errorf("line %d: %w", l.Number, err)
 			}
@@ -121,7 +120,7 @@ func (b *batch) wrapError(err error) error {
 }
 
 // parseLine returns the message of one line.
-func parseLine(text []byte, warn func(string)) (outbox.Message, error) {
+func parseLine(text []byte) (outbox.Message, error) {
 	if err := checkLine(text); err != nil {
 		return outbox.Message{}, err
 	}
@@ -137,7 +136,7 @@ func parseLine(text []byte, warn func(string)) (outbox.Message, error) {
 			return outbox.Message{}, err
 		}
 	}
-	m, invalid := d.message(warn)
+	m, invalid := d.message()
 	if len(invalid) > 0 {
 		return m, errors.New(fieldErrorsText(invalid, 0, func(field string) string { return field }))
 	}

@@ -18,15 +18,13 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/saved"
 )
 
-func ignoreWarning(string) {}
-
 func TestParseLine(t *testing.T) {
 	t.Parallel()
 	const start = `{"aggregate_type":"invoice","aggregate_id":"018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091"`
 
 	t.Run("reads every field", func(t *testing.T) {
 		t.Parallel()
-		m, err := parseLine([]byte(start+`,"event_type":"InvoicePaid","data":{"n":12345678901234567890.10},"version":3,"correlation_id":"c","causation_id":"e"}`), ignoreWarning)
+		m, err := parseLine([]byte(start + `,"event_type":"InvoicePaid","data":{"n":12345678901234567890.10},"version":3,"correlation_id":"c","causation_id":"e"}`))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,7 +35,7 @@ func TestParseLine(t *testing.T) {
 	})
 	t.Run("takes type for event_type, and null for data", func(t *testing.T) {
 		t.Parallel()
-		m, err := parseLine([]byte(start+`,"type":"InvoicePaid","data":null}`), ignoreWarning)
+		m, err := parseLine([]byte(start + `,"type":"InvoicePaid","data":null}`))
 		if err != nil || m.EventType != "InvoicePaid" || fmt.Sprintf("%s", m.Data) != "null" {
 			t.Errorf("%+v, %v", m, err)
 		}
@@ -45,7 +43,7 @@ func TestParseLine(t *testing.T) {
 	t.Run("takes a version as exports write it", func(t *testing.T) {
 		t.Parallel()
 		for _, version := range []string{`20.0`, `"20"`} {
-			if m, err := parseLine([]byte(start+`,"type":"E","data":1,"version":`+version+"}"), ignoreWarning); m.Version != 20 {
+			if m, err := parseLine([]byte(start + `,"type":"E","data":1,"version":` + version + "}")); m.Version != 20 {
 				t.Errorf("%s: %+v, %v", version, m, err)
 			}
 		}
@@ -74,7 +72,7 @@ func TestParseLine(t *testing.T) {
 	} {
 		t.Run("refuses "+rest, func(t *testing.T) {
 			t.Parallel()
-			if _, err := parseLine([]byte(rest), ignoreWarning); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := parseLine([]byte(rest)); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v, want %s", err, want)
 			}
 		})
@@ -89,7 +87,7 @@ func TestErrorsOfALineQuoteNoData(t *testing.T) {
 		`"data":"ZXZ","data":"XZX"}`, `"data":{"version":1,"data":"ZXZ"}}`, `"data":1,"ZXZ@example.org":"ZXZ"}`,
 		`"data":1,"correlation_id":["ZXZ"]}`, `"data":1,"version":"ZXZ"}`,
 	} {
-		if _, err := parseLine([]byte(start+rest), ignoreWarning); err == nil || strings.ContainsAny(err.Error(), "ZX") {
+		if _, err := parseLine([]byte(start + rest)); err == nil || strings.ContainsAny(err.Error(), "ZX") {
 			t.Errorf("%s: got %v, want an error without any part of the data", rest, err)
 		}
 	}
@@ -102,7 +100,7 @@ func FuzzParseLine(f *testing.F) {
 		if len(text) == 0 {
 			return // The batchReader skips blank lines.
 		}
-		m, err := parseLine(text, ignoreWarning)
+		m, err := parseLine(text)
 		if err != nil && strings.Contains(err.Error(), "\n") {
 			t.Errorf("the error has several lines: %q", err)
 		}
@@ -131,7 +129,7 @@ func TestBatches(t *testing.T) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
-		b := newBatchReader(ctx, r, ignoreWarning)
+		b := newBatchReader(ctx, r)
 		for {
 			batch, err := b.next(ctx)
 			if err != nil || len(batch.messages) == 0 {
@@ -229,7 +227,7 @@ func (f slowFile) Read(p []byte) (int, error) {
 func TestBatchesOfASlowFileAreFull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b, err := newBatchReader(t.Context(), slowFile{strings.NewReader(eventLines(3))}, ignoreWarning).next(t.Context())
+		b, err := newBatchReader(t.Context(), slowFile{strings.NewReader(eventLines(3))}).next(t.Context())
 		if err != nil || len(b.messages) != 3 {
 			t.Errorf("%+v, %v", b, err)
 		}
@@ -252,7 +250,7 @@ func TestLinePublisherErrors(t *testing.T) {
 		}}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		err := p.run(ctx, newBatchReader(ctx, strings.NewReader("\n"+eventLines(3)), ignoreWarning))
+		err := p.run(ctx, newBatchReader(ctx, strings.NewReader("\n"+eventLines(3))))
 		if err == nil || !strings.HasPrefix(err.Error(), "the server did not confirm lines 2 to 4: check whether they were published before you repeat them: ") {
 			t.Fatalf("%v", err)
 		}
@@ -274,7 +272,7 @@ var invoice = uuid.MustParse("018f6b1e-7c5d-7e2a-8a3b-4c5d6e7f8091").String()
 func TestLineWithAttributesAndLock(t *testing.T) {
 	t.Parallel()
 	m, err := parseLine([]byte(`{"aggregate_type": "a", "aggregate_id": 1, "type": "E", "data": 1,
-		"attributes": {"tenant": "acme"}, "lock_aggregate": true}`), nil)
+		"attributes": {"tenant": "acme"}, "lock_aggregate": true}`))
 	if err != nil || m.Attributes.Get("tenant") != "acme" || !m.LockAggregate {
 		t.Errorf("%+v, %v", m, err)
 	}

@@ -33,7 +33,7 @@ func publishLines(ctx context.Context, app *cli.App, conn *pgx.Conn, lock bool) 
 	if screen.IsTerminal(app.Stderr) {
 		p.progress = &progress{w: app.Stderr, began: time.Now()}
 	}
-	err := p.run(ctx, newBatchReader(ctx, app.Stdin, warnOnce(app)))
+	err := p.run(ctx, newBatchReader(ctx, app.Stdin))
 	p.progress.show(p.published, time.Now(), "\n")
 	if err == nil && p.published == 0 {
 		app.Warn("nothing was published: standard input had no events", nil)

@@ -24,7 +24,7 @@ type eventInput struct {
 
 // message converts the input to a message, and returns its invalid fields. Publishing validates the
 // rest.
-func (d eventInput) message(warn func(string)) (m outbox.Message, invalid []outbox.FieldError) {
+func (d eventInput) message() (m outbox.Message, invalid []outbox.FieldError) {
 	reject := func(field, format string, args ...any) {
 		invalid = append(invalid, outbox.FieldError{Field: field, Err: fmt.Errorf(format, args...)})
 	}
@@ -46,7 +46,18 @@ func (d eventInput) message(warn func(string)) (m outbox.Message, invalid []outb
 		}
 	}
 
-	m.AggregateID, m.AggregateKey = idOrKey(d.AggregateID, warn)
+	// Validate is stricter than uuid.Parse, which accepts any two characters as the braces.
+	if uuid.Validate(d.AggregateID) != nil {
+		m.AggregateKey = d.AggregateID
+	} else {
+		m.AggregateID = uuid.MustParse(d.AggregateID)
+		// event.AggregateID hashes a UUID in braces or without dashes, like any other key. A wrong
+		// guess would split an aggregate in two, whose events have no order.
+		if !strings.EqualFold(d.AggregateID, m.AggregateID.String()) {
+			reject("aggregate_id", "can be a UUID or a key: write the UUID with dashes and without braces, "+
+				"or for the key the result of events.aggregate_id")
+		}
+	}
 	if d.Data == nil {
 		reject("data", "is missing (for an event without data, write null)")
 	} else if err := input.CheckJSON(d.Data); err != nil {
@@ -61,22 +72,6 @@ func (d eventInput) message(warn func(string)) (m outbox.Message, invalid []outb
 		reject("data", "%s, or add a version if you mean it", problem)
 	}
 	return m, invalid
-}
-
-// idOrKey parses text as either an aggregate's UUID or its key, such as an order number. For
-// compatibility, a UUID in braces or without dashes counts as a UUID. That causes a warning,
-// because [event.AggregateID] treats those forms as keys and hashes them.
-func idOrKey(text string, warn func(string)) (id uuid.UUID, key string) {
-	// Validate is stricter than uuid.Parse, which accepts any two characters as the braces.
-	if uuid.Validate(text) != nil {
-		return id, text
-	}
-	id = uuid.MustParse(text)
-	if !strings.EqualFold(text, id.String()) {
-		warn(fmt.Sprintf("the aggregate id %s is read as the UUID %s, but SQL and Go read this form as a key of another aggregate: "+
-			"write the UUID with dashes, or for the key the result of events.aggregate_id", text, id))
-	}
-	return id, ""
 }
 
 // envelopeProblem returns a complaint if data looks like a complete event envelope, which

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -44,7 +43,7 @@ If TRACEPARENT is set, the events belong to that trace.`,
 	}
 
 	var message *outbox.Message // nil if the events come from standard input
-	messageFromFlags := addMessageFlags(cmd, warnOnce(app))
+	messageFromFlags := addMessageFlags(cmd)
 	var attributes outbox.Attributes
 	pairs := cmd.Flags().StringArray("attribute", nil,
 		"an attribute for each event, as `NAME=VALUE`, such as tenant=acme; can be repeated")
@@ -112,13 +111,6 @@ func parseAttributes(pairs []string) (attributes outbox.Attributes, err error) {
 	return attributes, nil
 }
 
-// warnOnce returns a function that prints only its first warning, since every input line could
-// repeat it.
-func warnOnce(app *cli.App) func(text string) {
-	var once sync.Once
-	return func(text string) { once.Do(func() { app.Warn(text, nil) }) }
-}
-
 // messageFlag returns the flag for a field of a message.
 func messageFlag(field string) string {
 	if field == "attributes" {
@@ -129,7 +121,7 @@ func messageFlag(field string) string {
 
 // addMessageFlags adds the flags that describe an event. The returned function builds the message
 // from them, or returns nil if none was set.
-func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Message, error) {
+func addMessageFlags(cmd *cobra.Command) func() (*outbox.Message, error) {
 	var d eventInput
 	var data string
 	version := flagtype.PositiveInt(1)
@@ -170,7 +162,7 @@ func addMessageFlags(cmd *cobra.Command, warn func(string)) func() (*outbox.Mess
 			// An empty --data must not become nil, which means that the flag is missing.
 			d.Data = append(json.RawMessage{}, input.Trim([]byte(data))...)
 		}
-		message, invalid := d.message(warn)
+		message, invalid := d.message()
 		if len(invalid) > 0 {
 			return nil, cli.UsageErrorf("%s", fieldErrorsText(invalid, 0, messageFlag))
 		}
