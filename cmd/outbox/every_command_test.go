@@ -147,7 +147,8 @@ func checkAsks(t *testing.T, args []string) {
 func checkRepeats(t *testing.T, command, flag string) {
 	t.Helper()
 	name := command + " --" + flag
-	const a, b = testSecret + "1", testSecret + "2"
+	const a = testSecret + "1"
+	const b = testSecret + "2"
 	expect.Equal(t, name+" with one value twice", parseOnly(t, command, flag, a, a), outcome{})
 	for _, values := range [][]string{{a, b}, {a, b, a}, {"", a}} {
 		want := outcome{

@@ -2,16 +2,6 @@
 --
 -- db/queries/README.md explains the terms and the planner hints.
 
--- name: SubscriberStates :many
--- Returns each subscriber, whether it is paused, and whether it has any owed rows.
--- Index: outbox_owed_due_idx.
-SELECT
-    s.name,
-    (s.paused_at IS NOT NULL)::boolean AS paused,
-    EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name)::boolean AS owed
-FROM events.outbox_subscriber s
-ORDER BY s.name;
-
 -- name: Subscribers :many
 -- Returns each subscriber and, if it is paused, since when.
 SELECT s.name, s.paused_at

@@ -245,48 +245,8 @@ func (q *Queries) SubscriberFree(ctx context.Context, arg SubscriberFreeParams) 
 	return pg_try_advisory_xact_lock, err
 }
 
-const SubscriberStates = `-- name: SubscriberStates :many
-
-SELECT
-    s.name,
-    (s.paused_at IS NOT NULL)::boolean AS paused,
-    EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name)::boolean AS owed
-FROM events.outbox_subscriber s
-ORDER BY s.name
-`
-
-type SubscriberStatesRow struct {
-	Name   string
-	Paused bool
-	Owed   bool
-}
-
-// Lists, pauses, renames and removes subscribers, for operators.
-//
-// db/queries/README.md explains the terms and the planner hints.
-// Returns each subscriber, whether it is paused, and whether it has any owed rows.
-// Index: outbox_owed_due_idx.
-func (q *Queries) SubscriberStates(ctx context.Context) ([]SubscriberStatesRow, error) {
-	rows, err := q.db.Query(ctx, SubscriberStates)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []SubscriberStatesRow{}
-	for rows.Next() {
-		var i SubscriberStatesRow
-		if err := rows.Scan(&i.Name, &i.Paused, &i.Owed); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
 const Subscribers = `-- name: Subscribers :many
+
 SELECT s.name, s.paused_at
 FROM events.outbox_subscriber s
 ORDER BY s.name
@@ -297,6 +257,9 @@ type SubscribersRow struct {
 	PausedAt pgtype.Timestamptz
 }
 
+// Lists, pauses, renames and removes subscribers, for operators.
+//
+// db/queries/README.md explains the terms and the planner hints.
 // Returns each subscriber and, if it is paused, since when.
 func (q *Queries) Subscribers(ctx context.Context) ([]SubscribersRow, error) {
 	rows, err := q.db.Query(ctx, Subscribers)
