@@ -21,8 +21,12 @@ const NoVariablesAnnotation = "outbox_no_variables"
 // MarkFlagOnly prevents variables from setting the named flags. Use it for flags that belong to a
 // single call, such as --yes: a forgotten variable must not confirm a deletion.
 func MarkFlagOnly(flags *pflag.FlagSet, names ...string) {
+	annotate(flags, FlagOnlyAnnotation, names)
+}
+
+func annotate(flags *pflag.FlagSet, annotation string, names []string) {
 	for _, name := range names {
-		if err := flags.SetAnnotation(name, FlagOnlyAnnotation, nil); err != nil {
+		if err := flags.SetAnnotation(name, annotation, nil); err != nil {
 			panic(err) // The flag does not exist.
 		}
 	}
@@ -63,13 +67,16 @@ func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 // workerFlag, the equivalent flag of `outbox run`. A worker and a cron job that share one
 // environment then use the same value.
 func (a *App) ReadWorkerVariable(flags *pflag.FlagSet, flag, workerFlag string) error {
+	if flags.Changed(flag) {
+		return nil
+	}
 	variable := VariableName(workerFlag)
-	if value := a.Env[variable]; value != "" && !flags.Changed(flag) {
+	if value := a.Env[variable]; value != "" {
 		if err := flags.Set(flag, value); err != nil {
 			return UsageErrorf("%s: %w", variable, FlagValueError(err))
 		}
 	}
-	return nil
+	return a.rejectMisspellings(variable)
 }
 
 // SetByVariable reports whether the flag got its value from its environment variable.

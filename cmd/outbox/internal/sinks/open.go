@@ -3,6 +3,9 @@ package sinks
 import (
 	"cmp"
 	"errors"
+	"net"
+	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -24,6 +27,11 @@ type Named struct {
 	Name string
 	sink.Sink
 	signed bool // whether requests are signed; meaningful only for a webhook
+}
+
+func (s Named) isWebhook() bool {
+	_, is := s.Sink.(*sink.Webhook)
+	return is
 }
 
 // BrokerSchemes lists the URL schemes of the brokers that are linked into the CLI.
@@ -96,6 +104,12 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker outbox.Config, data
 		return nil, errors.Join(errs...)
 	}
 
+	for _, pair := range [][2]string{{"webhook-token-file", "sink-token-file"}, {"webhook-header", "sink-header"}} {
+		if cmd.Flags().Changed(pair[0]) {
+			f.checkOneHost(sinks, pair[0], pair[1], reject)
+		}
+	}
+
 	// Reject flags that none of these sinks would use.
 	f.overrides.check(sinks, reject)
 	list := Describe(sinks)
@@ -114,6 +128,32 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker outbox.Config, data
 			"events would be marked as published and reach nobody. Redirect it, or choose --sink discard"))
 	}
 	return sinks, errors.Join(errs...)
+}
+
+// checkOneHost rejects the flag common, which can hold a credential, if it would reach two hosts.
+// It reaches each webhook that has no value of the flag override.
+func (f *Flags) checkOneHost(sinks []Named, common, override string, reject rejectFunc) {
+	reached := slices.DeleteFunc(slices.Clone(sinks), func(s Named) bool {
+		return !s.isWebhook() || f.overrides[s.Name].isSet(override)
+	})
+	for _, s := range reached {
+		if origin(s.String()) != origin(reached[0].String()) {
+			reject(common, " would reach two hosts, those of the sinks %s and %s: use --%s for each sink that needs it",
+				reached[0].Name, s.Name, override)
+			return
+		}
+	}
+}
+
+// origin returns the scheme, host and port of a webhook. Another port can be another receiver, and
+// another scheme can be plain text.
+func origin(address string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		return address
+	}
+	defaultPorts := map[string]string{"http": "80", "https": "443"}
+	return u.Scheme + "://" + net.JoinHostPort(strings.ToLower(u.Hostname()), cmp.Or(u.Port(), defaultPorts[u.Scheme]))
 }
 
 // commonOptions returns the options common to all sinks.
@@ -168,7 +208,7 @@ func Describe(sinks []Named) string {
 // AllSigned reports whether there are webhooks, and all of them sign their requests.
 func AllSigned(sinks []Named) (signed bool) {
 	for _, s := range sinks {
-		if _, webhook := s.Sink.(*sink.Webhook); webhook {
+		if s.isWebhook() {
 			signed = s.signed
 			if !signed {
 				break
