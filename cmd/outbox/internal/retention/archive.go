@@ -55,8 +55,7 @@ The worker's variable OUTBOX_RETENTION sets --older-than too, with a warning if 
 	to.Add(cmd)
 	flags.BoolVar(&o.DryRun, "dry-run", false, "only count the events that it would delete")
 	flags.BoolVar(&requireAudit, "require-audit", false, "fail if there is no table audit.events")
-	cli.MarkFlagOnly(flags, "dry-run", "require-audit")
-	cli.MarkFlagOnly(flags, "older-than")
+	cli.MarkFlagOnly(flags, "dry-run", "require-audit", "older-than")
 	cli.SuggestFlag(cmd, "retention", "older-than")
 	cli.SuggestFlag(cmd, "audit", "require-audit")
 
