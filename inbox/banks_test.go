@@ -246,7 +246,7 @@ func (b *bank) serve(ctx context.Context) error {
 		return err
 	}
 	defer pool.Close()
-	in, err := inbox.New(inbox.Config{DB: pool, Log: zerolog.Nop()})
+	in, err := inbox.New(inbox.Config{DB: pool, Log: zerolog.Nop(), CallersAuthenticated: true})
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func TestDatabaseFaultsMakeEventsWait(t *testing.T) {
 		GRANT SELECT, INSERT ON events.outbox_received TO %[1]s;
 		SELECT events.publish('own', i, 'Old') FROM generate_series(1, 20) i`, role))
 	defer exec(t, db.Pool, "DROP OWNED BY "+role+"; DROP ROLE "+role)
-	in := newInbox(t, inbox.Config{DB: poolWith(t, db.URL, "role="+role)})
+	in := newInbox(t, inbox.Config{DB: poolWith(t, db.URL, "role="+role), CallersAuthenticated: true})
 	const (
 		table       = "ALTER TABLE events.outbox "
 		dropTrigger = "DROP FUNCTION fault CASCADE"
@@ -158,7 +158,7 @@ func TestLatin1Database(t *testing.T) {
 	if err := migrations.Apply(t.Context(), address); err != nil {
 		t.Fatal(err)
 	}
-	in := newInbox(t, inbox.Config{DB: poolWith(t, address, "")})
+	in := newInbox(t, inbox.Config{DB: poolWith(t, address, ""), CallersAuthenticated: true})
 	reader := poolWith(t, address, "client_encoding=UTF8")
 	err := in.Store(t.Context(), []*cloudevent.Event{
 		{ID: "1", Source: "/s", Type: "T", Data: []byte(`"€"`)},

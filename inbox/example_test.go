@@ -84,8 +84,8 @@ func ExampleInbox_ServeHTTP() {
 	db, drop := exampleDatabase() // use your own migrated database
 	defer drop()
 
-	// This inbox has no secrets, so it accepts unsigned requests from anyone.
-	in, err := inbox.New(inbox.Config{DB: db.Pool})
+	// Only this program can call the inbox, so requests need no signature.
+	in, err := inbox.New(inbox.Config{DB: db.Pool, CallersAuthenticated: true})
 	if err != nil {
 		log.Fatal(err)
 	}

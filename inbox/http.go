@@ -31,6 +31,12 @@ const maxReasons = 100
 // databaseUnavailable hides the cause from the sender. The cause is logged instead.
 var databaseUnavailable = &rejection{http.StatusServiceUnavailable, "the database cannot store events at the moment"}
 
+// noSecret is temporary, so that senders keep their events until the inbox is configured.
+var noSecret = &rejection{
+	http.StatusServiceUnavailable,
+	"the inbox has no secret: set Secrets in its inbox.Config, or CallersAuthenticated if the program authenticates callers itself",
+}
+
 // unprocessable returns a permanent rejection (422), or nil if reason is nil.
 func unprocessable(reason error) *rejection {
 	if reason == nil {
@@ -42,8 +48,8 @@ func unprocessable(reason error) *rejection {
 // ServeHTTP stores the events of a POST request: one CloudEvent in the binary or the structured
 // mode, or several as application/cloudevents-batch+json. It responds with 204 once they are
 // committed. It responds with 422 if an event can never be stored, and with 503 if the database
-// cannot store it at the moment. The manual lists the main error responses, and what a webhook sink
-// does after each:
+// cannot store it at the moment or the inbox lacks its [Config].Secrets. The manual lists the main
+// error responses, and what a webhook sink does after each:
 // https://github.com/outbox/outbox/blob/main/docs/inbox.md#in-go-over-http
 func (i *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if rejected := i.receive(w, r); rejected != nil {
@@ -83,6 +89,10 @@ func (i *Inbox) receive(w http.ResponseWriter, r *http.Request) *rejection {
 		return &rejection{http.StatusMethodNotAllowed, "post events here"}
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, i.maxBytes))
+	if !i.authenticates { // after the body, or the sender could see a reset instead of the response
+		i.logNoSecret.Do(func() { i.logRejection(r, noSecret) })
+		return noSecret
+	}
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return &rejection{http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes", i.maxBytes)}
 	}

@@ -238,7 +238,7 @@ func TestBadEventAmongOthers(t *testing.T) {
 	if _, err := db.Pool.Exec(t.Context(), "ALTER TABLE events.outbox ADD CONSTRAINT lucky CHECK (payload -> 'data' <> '13')"); err != nil {
 		t.Fatal(err)
 	}
-	in := newInbox(t, inbox.Config{DB: db.Pool})
+	in := newInbox(t, inbox.Config{DB: db.Pool, CallersAuthenticated: true})
 	const requests = 100
 	statuses := make(chan int, requests)
 	for n := range requests {
@@ -285,7 +285,7 @@ func TestReadOnlyDatabase(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer pool.Close()
-	in := newInbox(t, inbox.Config{DB: pool})
+	in := newInbox(t, inbox.Config{DB: pool, CallersAuthenticated: true})
 	conn := db.Connect(t)
 	name := pgx.Identifier{db.Pool.Config().ConnConfig.Database}.Sanitize()
 	post := func(id string) int {
@@ -383,7 +383,7 @@ func TestGroupsShareReceivedEvents(t *testing.T) {
 	}
 	for range groups {
 		r := signed(t, secret, "1", 0, "hi")("Ce-Subject: order-42", "Content-Type: text/plain", "Ce-Tenant: a")
-		if got := answer(newInbox(t, inbox.Config{DB: db.Pool}), r); got.Code != 204 {
+		if got := answer(newInbox(t, inbox.Config{DB: db.Pool, CallersAuthenticated: true}), r); got.Code != 204 {
 			t.Fatal(got)
 		}
 	}

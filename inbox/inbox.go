@@ -46,12 +46,18 @@ type Config struct {
 	// "whsec_" followed by the key in base64. A signature by any secret is accepted, which allows
 	// rotation. One string can hold several secrets, separated by white space.
 	//
-	// Without Secrets and SecretFiles, the inbox accepts events from anyone who can reach it.
+	// [Inbox.ServeHTTP] needs Secrets, SecretFiles or CallersAuthenticated. Without one of them, it
+	// responds with 503, and stores nothing.
 	Secrets []string
 
 	// SecretFiles are the paths of files with additional secrets. They are read for each request.
 	// While a file is missing or invalid, its last valid content stays in use.
 	SecretFiles []string
+
+	// CallersAuthenticated declares that your program lets only trusted senders reach the inbox, for
+	// example through its own login or mutual TLS. The inbox then needs no secret. If it has one, it
+	// still requires a signature.
+	CallersAuthenticated bool
 
 	// MaxBytes is the maximum size of a request body. A larger request is rejected with 413.
 	// Defaults to 32 MiB.
@@ -77,6 +83,9 @@ type Inbox struct {
 	log       zerolog.Logger
 	// loggedStatuses rate-limits the logging of unauthenticated requests.
 	loggedStatuses repeats.Log
+	// authenticates is true if the inbox has a secret, or the program authenticates the callers.
+	authenticates bool
+	logNoSecret   sync.Once
 
 	mu    sync.Mutex
 	queue []entry
@@ -140,6 +149,8 @@ func New(cfg Config) (*Inbox, error) {
 		secrets:    secrets,
 		maxBytes:   cmp.Or(cfg.MaxBytes, DefaultMaxBytes),
 		log:        cfg.Log,
+
+		authenticates: cfg.CallersAuthenticated || len(secrets.Now()) > 0,
 	}, nil
 }
 

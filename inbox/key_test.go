@@ -24,7 +24,7 @@ func TestSubjectIsTheOwnKey(t *testing.T) {
 	r := httptest.NewRequest("POST", "/", strings.NewReader(`{"specversion": "1.0", "id": "1", "source": "/orders", "type": "Paid", "subject": "17", "data": 1}`))
 	r.Header.Set("Content-Type", "application/cloudevents+json")
 	w := httptest.NewRecorder()
-	newInbox(t, inbox.Config{DB: db.Pool}).ServeHTTP(w, r)
+	newInbox(t, inbox.Config{DB: db.Pool, CallersAuthenticated: true}).ServeHTTP(w, r)
 	if stored, err := inspect.Read(t.Context(), db.Pool, []int64{1}); err != nil || len(stored) != 1 || stored[0].Aggregate() != "/orders/17" {
 		t.Errorf("%d %s: %+v, %v", w.Code, w.Body, stored, err)
 	}
@@ -50,7 +50,7 @@ func TestKeySurvivesTwoHops(t *testing.T) {
 		}
 		var to sink.Sink = sink.Discard{}
 		if next != nil {
-			address := serve(t, newInbox(t, inbox.Config{DB: next.Pool}))
+			address := serve(t, newInbox(t, inbox.Config{DB: next.Pool, CallersAuthenticated: true}))
 			webhook, err := sink.NewWebhook(sink.WebhookConfig{URL: address, Source: "/" + name, Structured: db == middle})
 			if err != nil {
 				t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 func TestARefusalQuotesNothingOfTheBody(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
-	in := newInbox(t, inbox.Config{DB: pgtest.Database(t).Pool, Log: zerolog.New(&log)})
+	in := newInbox(t, inbox.Config{DB: pgtest.Database(t).Pool, Log: zerolog.New(&log), CallersAuthenticated: true})
 	const event = `{"specversion": "1.0", "id": "1", "source": "/s", "type": "T", `
 	for _, data := range []string{
 		`{"a": ~}`, `{"a": "\~"}`, `[4711e471100]`, `{"zebra": 1, "zebra": 2}`, `{"zebra": "~\u0000"}`, `{"zebra": "~\ud800"}`, `{"zebra": "~`,

@@ -15,7 +15,7 @@ import (
 func TestWebhookSendsBytesOn(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	to, err := sink.NewWebhook(sink.WebhookConfig{URL: serve(t, newInbox(t, inbox.Config{DB: db.Pool})), Source: "/s"})
+	to, err := sink.NewWebhook(sink.WebhookConfig{URL: serve(t, newInbox(t, inbox.Config{DB: db.Pool, CallersAuthenticated: true})), Source: "/s"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestWebhookSendsBytesOn(t *testing.T) {
 func TestStoredExactlyOrRefused(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	in := newInbox(t, inbox.Config{DB: db.Pool})
+	in := newInbox(t, inbox.Config{DB: db.Pool, CallersAuthenticated: true})
 	const (
 		structured = "application/cloudevents+json"
 		protobuf   = "application/protobuf"

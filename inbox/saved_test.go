@@ -14,7 +14,7 @@ import (
 func TestBodiesInEveryForm(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	in := newInbox(t, inbox.Config{DB: db.Pool})
+	in := newInbox(t, inbox.Config{DB: db.Pool, CallersAuthenticated: true})
 	const data = "{\n\"name\": \"café 😀\"\n}\n"
 	for form := range saved.Forms("") {
 		const event = `{"id": "ID", "source": "/shop", "type": "Paid", "data": ` + data + "}"
@@ -36,7 +36,7 @@ func TestBodiesInEveryForm(t *testing.T) {
 func TestUnreadableBodiesAreRefused(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	in := newInbox(t, inbox.Config{DB: db.Pool})
+	in := newInbox(t, inbox.Config{DB: db.Pool, CallersAuthenticated: true})
 	const event = `{"id": "1", "source": "/shop", "type": "Paid", "data": 1}`
 	for kind, body := range map[string]string{"json": `"text"`, "cloudevents+json": event, "cloudevents-batch+json": "[" + event + "]"} {
 		for name, form := range saved.UnreadableForms(body + "\n") {

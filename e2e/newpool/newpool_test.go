@@ -111,7 +111,7 @@ func TestFullPool(t *testing.T) {
 	w := runLedgers(t, db, pool)
 	pages, err := console.New(console.Config{DB: pool})
 	expect.NoError(t, err)
-	receiver, err := inbox.New(inbox.Config{DB: pool})
+	receiver, err := inbox.New(inbox.Config{DB: pool, CallersAuthenticated: true})
 	expect.NoError(t, err)
 
 	release := fill(t, pool)

@@ -129,6 +129,7 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 	cfg.DB = pool
 	cfg.MaxBytes = int64(f.maxBody)
 	cfg.Log = log
+	cfg.CallersAuthenticated = httpserve.IsLoopback(f.listen)
 	in, err := inbox.New(cfg)
 	if err != nil {
 		return cli.UsageError(err)
