@@ -1,8 +1,10 @@
 package sink
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -27,8 +29,8 @@ type Source interface {
 
 // SourceOptions configures the source that [ParseSource] returns.
 type SourceOptions struct {
-	// Database is the name of the database that stores the events. Unless the address has the
-	// option [Group], the consumer group is named "outbox-" followed by this name.
+	// Database is the name of the database that stores the events. It is optional, and appears only
+	// in the error for an address without the option [Group].
 	Database string
 	// Log records outages of the broker, and messages that are not valid CloudEvents. The zero
 	// value sends warnings and errors to slog.Default().
@@ -41,11 +43,11 @@ type SourceOptions struct {
 // the same name. Different services need different names, or each would get only some events.
 var Group = Option{
 	Name: "group",
-	Help: "to receive: the name of the consumer group, durable consumer or queue, one for each service; default: outbox- and its database",
+	Help: "required to receive: the name of the consumer group, durable consumer or queue, one for each service",
 }
 
-// ParseSource returns a source that reads from the broker at address. You can use the same address
-// as the sender's sink.
+// ParseSource returns a source that reads from the broker at address. Use the address of the
+// sender's sink, and add the option [Group].
 func ParseSource(address string, opts SourceOptions) (Source, error) {
 	name, _, _ := strings.Cut(address, "://")
 	var known []string
@@ -65,22 +67,16 @@ func ParseSource(address string, opts SourceOptions) (Source, error) {
 			return nil, err
 		}
 		a.Log = logging.OrDefault(opts.Log)
-		a.warnOfRepeats()
 		a.Group = a.Text(Group.Name)
-		if a.Group == "" && opts.Database != "" {
-			a.Group = "outbox-" + opts.Database
-		}
 		if a.Group == "" {
-			return nil, fmt.Errorf("%s: the address needs a name for this service, such as ?group=billing", a.servers())
+			former := "outbox-" + cmp.Or(url.QueryEscape(opts.Database), "DATABASE")
+			return nil, fmt.Errorf("%s: the address needs a group that only this service uses, such as ?group=billing; "+
+				"if this service has received without one, keep its position with ?group=%s", a.servers(), former)
 		}
 
 		source, err := s.Receive(a)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", a.servers(), err)
-		}
-		if a.Text(Group.Name) == "" {
-			a.Log.Warn().Str("group", a.Group).
-				Msg("default_group: a service whose database has the same name would consume some of these events; name the group with ?group=")
 		}
 		return source, nil
 	}

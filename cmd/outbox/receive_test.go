@@ -115,6 +115,7 @@ func TestReceiveRefuses(t *testing.T) {
 	outboxOn(t, db, "receive", "--listen", "0.0.0.0:0").fails(t, cli.ExitUsage, "give --secret-file")
 	outboxOn(t, db, "receive", "--listen", ":0", "--secret-file", "/dev/null").fails(t, cli.ExitUsage, "holds no secret")
 	outboxOn(t, db, "receive", "--from", "ftp://localhost").fails(t, cli.ExitUsage, "unknown source")
+	outboxOn(t, db, "receive", "--from", "redis://127.0.0.1:1").fails(t, cli.ExitUsage, "?group=outbox-"+db.Name)
 	outboxOn(t, db, "receive", "--from", "nats://localhost", "--secret-file", "/dev/null").fails(t, cli.ExitUsage, "is only for --listen")
 	if _, err := db.Pool.Exec(t.Context(), "CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER LANGUAGE sql AS 'SELECT 14'"); err != nil {
 		t.Fatal(err)

@@ -62,22 +62,22 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 		}
 	}
 	for address, want := range map[string]string{
-		`"redis://:$@HOST`:                       "quotation mark",
-		"example.com/hooks/$":                    "unknown s",
-		"$":                                      "unknown s",
-		"ann:$@redis://HOST":                     "unknown s",
-		"redis://ann:correct horse battery@HOST": "malformed",
-		"amqp://HOST/$@HOST":                     "%40",
-		"amqp://HOST?$@HOST":                     "percent-encode",
-		"amqp://HOST#$@HOST":                     "percent-encode",
-		"amqp://HOST,amqp://ann:$@HOST":          "two addresses",
-		"amqp://HOST/a;b=https://HOST/$":         "two addresses",
-		"amqp://HOST/a&password=$":               "options begin with ?",
-		"amqp://password=$,HOST":                 "host[:port]",
-		"redis://HOST/$":                         "number of the database",
-		"redis://HOST?$":                         "no option",
-		"redis://HOST?maxlen=1?password=$":       "not a whole number",
-		"redis://HOST?password-file=$":           "password-file: no such file",
+		`"redis://:$@HOST`:                         "quotation mark",
+		"example.com/hooks/$":                      "unknown s",
+		"$":                                        "unknown s",
+		"ann:$@redis://HOST":                       "unknown s",
+		"redis://ann:correct horse battery@HOST":   "malformed",
+		"amqp://HOST/$@HOST":                       "%40",
+		"amqp://HOST?$@HOST":                       "percent-encode",
+		"amqp://HOST#$@HOST":                       "percent-encode",
+		"amqp://HOST,amqp://ann:$@HOST":            "two addresses",
+		"amqp://HOST/a;b=https://HOST/$":           "two addresses",
+		"amqp://HOST/a&password=$":                 "options begin with ?",
+		"amqp://password=$,HOST":                   "host[:port]",
+		"redis://HOST/$?group=g":                   "number of the database",
+		"redis://HOST?$":                           "no option",
+		"redis://HOST?group=g&maxlen=1?password=$": "not a whole number",
+		"redis://HOST?group=g&password-file=$":     "password-file: no such file",
 	} {
 		refused(t, want, "run", "--sink", address)
 		refused(t, want, "receive", "--from", address)
@@ -92,7 +92,7 @@ func TestWrongAddressShowsNoSecret(t *testing.T) {
 
 	for plain, secure := range map[string]string{"kafka": "kafkas", "nats": "tls", "amqp": "amqps", "REDIS": "rediss"} {
 		for _, option := range []string{"ca-file", "cert-file", "key-file"} {
-			address := plain + "://ann:$@HOST?" + option + "=a.pem"
+			address := plain + "://ann:$@HOST?group=g&" + option + "=a.pem"
 			want := option + " needs TLS: begin the address with " + secure + "://"
 			refused(t, want, "run", "--sink", address)
 			refused(t, want, "receive", "--from", address)

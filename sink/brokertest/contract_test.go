@@ -244,10 +244,4 @@ func TestRiskyAddressesWarn(t *testing.T) {
 			t.Errorf("%s: %v", address, logs.lines)
 		}
 	}
-	for group, want := range map[string]int{"": 1, "billing": 0} {
-		var logs recordedLog
-		if _, err := openSource("redis://"+nobody+"?group="+group, zerolog.New(&logs)); err != nil || logs.count("default_group") != want {
-			t.Errorf("group %q: %v, %v", group, logs.lines, err)
-		}
-	}
 }

@@ -103,7 +103,7 @@ func receive(t *testing.T, address string) *receiver {
 func receiveWith(t *testing.T, address string, schemes ...sink.Scheme) *receiver {
 	t.Helper()
 	r := &receiver{ids: make(map[string]bool)}
-	source, err := sink.ParseSource(address, sink.SourceOptions{Database: "test", Log: zerolog.New(&r.log), Schemes: schemes})
+	source, err := sink.ParseSource(withGroup(address), sink.SourceOptions{Log: zerolog.New(&r.log), Schemes: schemes})
 	must(t, err)
 	ctx, stop := contextOf(t)
 	ended := make(chan error, 1)

@@ -42,8 +42,24 @@ const (
 	received = `CREATE TABLE received (at BIGSERIAL, source TEXT, id TEXT, subject TEXT, n BIGINT, PRIMARY KEY (source, id))`
 )
 
+// withOption adds an option, such as "group=billing", to an address.
+func withOption(address, option string) string {
+	if strings.Contains(address, "?") {
+		return address + "&" + option
+	}
+	return address + "?" + option
+}
+
+// withGroup gives an address the group outbox-test, unless it has one.
+func withGroup(address string) string {
+	if strings.Contains(address, "group=") {
+		return address
+	}
+	return withOption(address, "group=outbox-test")
+}
+
 func openSource(address string, log zerolog.Logger) (sink.Source, error) {
-	return sink.ParseSource(address, sink.SourceOptions{Database: "test", Log: log, Schemes: schemes})
+	return sink.ParseSource(withGroup(address), sink.SourceOptions{Log: log, Schemes: schemes})
 }
 
 // receiveUntilKilled stores events in the table received. Every fifth attempt fails, before or
@@ -248,7 +264,7 @@ func TestSourceSkips(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			b := start(t)
-			s := open(t, b.Address+map[bool]string{true: "&", false: "?"}[strings.Contains(b.Address, "?")]+"format=structured")
+			s := open(t, withOption(b.Address, "format=structured"))
 			var logs recordedLog
 			run := func(store func(events []*cloudevent.Event) error) (end func()) {
 				source, err := openSource(b.Address, zerolog.New(&logs))
@@ -421,6 +437,22 @@ func TestWrongSource(t *testing.T) {
 	} {
 		if _, err := openSource(address, zerolog.Nop()); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v", address, err)
+		}
+	}
+}
+
+// The error names the group under which earlier releases have kept the service's position.
+func TestSourceNeedsAGroup(t *testing.T) {
+	t.Parallel()
+	nobody := fmt.Sprint("://127.0.0.1:", freePort(t))
+	for _, scheme := range schemes {
+		for _, name := range scheme.Names {
+			for _, options := range []string{"", "?group", "?group=", "?format=structured"} {
+				for database, former := range map[string]string{"neondb": "outbox-neondb", "R&D 1": "outbox-R%26D+1", "": "outbox-DATABASE"} {
+					_, err := sink.ParseSource(name+nobody+options, sink.SourceOptions{Database: database, Schemes: schemes})
+					wantError(t, err, "keep its position with ?group="+former)
+				}
+			}
 		}
 	}
 }

@@ -141,7 +141,7 @@ func TestInvalidOptions(t *testing.T) {
 			t.Errorf("%s: %v, want %s", options, err, want)
 		}
 	}
-	_, err := sink.ParseSource(address+"value-converter=json&value-column=jsonb", sink.SourceOptions{Database: "test", Schemes: schemes})
+	_, err := sink.ParseSource(address+"value-converter=json&value-column=jsonb&group=test", sink.SourceOptions{Schemes: schemes})
 	if err == nil || !strings.Contains(err.Error(), "cannot unwrap") {
 		t.Errorf("an inbox for wrapped bodies: %v", err)
 	}
@@ -155,7 +155,7 @@ func TestInboxWithTheAddressOfTheSink(t *testing.T) {
 	for _, data := range []string{`{"a": 1}`, `"{\"a\":2}"`, `"hello"`, `null`} {
 		must(t, to.Handle(t.Context(), orderEvent("42", data)))
 	}
-	source, err := sink.ParseSource(address, sink.SourceOptions{Database: "test", Schemes: schemes})
+	source, err := sink.ParseSource(address+"&group=test", sink.SourceOptions{Schemes: schemes})
 	must(t, err)
 	in, err := inbox.New(inbox.Config{DB: db.Pool})
 	must(t, err)

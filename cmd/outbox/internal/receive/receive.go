@@ -44,8 +44,8 @@ duplicates. A worker then handles them, with ordering, retries and dead letters.
 'app=*'.
 
 --listen accepts the requests that ` + "`outbox run --sink http://…`" + ` of another service sends.
---from consumes that service's events from a broker: pass the URL of its sink. A message that cannot
-be stored as an event becomes a dead letter.
+--from consumes that service's events from a broker: pass the URL of its sink, with a ?group= that
+only this service uses. A message that cannot be stored as an event becomes a dead letter.
 
 Without a secret, anybody who can reach the address can send events. It must therefore be a loopback
 address.`,
