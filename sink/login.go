@@ -1,7 +1,6 @@
 package sink
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -10,8 +9,6 @@ import (
 	"sync"
 	"time"
 	"unicode/utf8"
-
-	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/internal/lib/repeats"
@@ -81,9 +78,9 @@ func (a *Address) FreshCredentials() func() (user, password string) {
 
 // FreshSecret returns a function that rereads the file named by option at each call. The function
 // returns "" if the option is not set, and the last valid secret while the file is missing or
-// empty.
+// invalid.
 func (a *Address) FreshSecret(option string) func() string {
-	return reloading(a, func(a *Address, last string) string { return cmp.Or(a.readSecret(option), last) })
+	return reloading(a, func(a *Address) string { return a.readSecret(option) })
 }
 
 // FreshTLS is like [Address.TLSFor], but supports certificate rotation. Call the returned function
@@ -94,7 +91,7 @@ func (a *Address) FreshTLS(secure string) func() *tls.Config {
 		a.TLSFor(secure) // records an error if a TLS option is set
 		return nil
 	}
-	config := reloading(a, func(a *Address, _ *tls.Config) *tls.Config { return a.TLS() })
+	config := reloading(a, (*Address).TLS)
 	// Return a clone, because clients write the server name into the configuration.
 	return func() *tls.Config { return config().Clone() }
 }
@@ -102,18 +99,16 @@ func (a *Address) FreshTLS(secure string) func() *tls.Config {
 // reloading calls read now, and returns a function that calls it again and returns the last valid
 // result. Errors of the first read go to [Address.Err]. Later errors are only logged, because they
 // can be transient: a certificate and its key are not replaced at the same moment.
-func reloading[T any](a *Address, read func(a *Address, last T) T) func() T {
+func reloading[T any](a *Address, read func(*Address) T) func() T {
 	var mu sync.Mutex
 	var logged repeats.Log
-	var last T
-	last = read(a, last)
+	last := read(a)
 	scratch := *a
-	scratch.Log = zerolog.Nop()
 	return func() T {
 		mu.Lock()
 		defer mu.Unlock()
 		scratch.errs = nil
-		value := read(&scratch, last)
+		value := read(&scratch)
 		if err := scratch.Err(); err == nil {
 			last = value
 		} else if !logged.Lately(err.Error(), time.Now()) {
@@ -134,9 +129,9 @@ func (a *Address) readSecret(option string) string {
 	case err != nil:
 		a.errs = append(a.errs, fmt.Errorf("%s: %w", option, redact.FileError(err)))
 	case strings.Contains(text, "\n"), !utf8.ValidString(text):
-		a.Log.Warn().Str("option", option).Str("file", file).Msg("password_file_doubtful: it is not one line of UTF-8, and all of it is sent")
+		a.errs = append(a.errs, fmt.Errorf("%s: the file is not one line of UTF-8: put only the password into it", option))
 	case text == "":
-		a.Log.Warn().Str("option", option).Str("file", file).Msg("password_file_empty")
+		a.errs = append(a.errs, fmt.Errorf("%s: the file is empty: put the password into it, or leave the option out", option))
 	}
 	return text
 }

@@ -23,7 +23,7 @@ func TestFreshCredentials(t *testing.T) {
 	if a.Err() == nil {
 		t.Error("a file that is missing at the start is no error")
 	}
-	for _, step := range [][2]string{{"one\n", "one"}, {"", "one"}, {"\ufefft wo\r\n", "t wo"}, {"\xff\xfe3", "t wo"}, {"four", "four"}} {
+	for _, step := range [][2]string{{"one\n", "one"}, {"", "one"}, {"a\nb", "one"}, {"\ufefft wo\r\n", "t wo"}, {"\xff\xfe3", "t wo"}, {"four", "four"}} {
 		if err := os.WriteFile(file, []byte(step[0]), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -36,14 +36,20 @@ func TestFreshCredentials(t *testing.T) {
 	}
 }
 
-func TestDoubtfulPasswordIsSentAndLogged(t *testing.T) {
+func TestInvalidPasswordFileIsRefused(t *testing.T) {
 	t.Parallel()
-	for _, content := range []string{"# Redis\nsesame", "caf\xe9"} {
-		var log bytes.Buffer
+	for content, want := range map[string]string{
+		"# Redis\nsesame":  "not one line",
+		"sesame\r\nsesame": "not one line",
+		"sesame\xe9":       "not one line of UTF-8",
+		"":                 "is empty",
+		" \r\n\n":          "is empty",
+		"\ufeff":           "is empty",
+	} {
 		a := withFiles(t, map[string]string{"password-file": content})
-		a.Log = zerolog.New(&log)
-		if _, password := a.Credentials(); password != content || !strings.Contains(log.String(), "password_file_doubtful") {
-			t.Errorf("%q: password %q, log %s", content, password, &log)
+		a.Credentials()
+		if err := a.Err(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "sesame") {
+			t.Errorf("%q: got %v, want %q without the content", content, err, want)
 		}
 	}
 }

@@ -159,23 +159,15 @@ func (s Scheme) parse(text string) (*Address, error) {
 			}
 			return nil, fmt.Errorf("%s:// has no option %s: there are %s", a.Scheme, shown, strings.Join(names, ", "))
 		}
+		if len(a.options[name]) > 1 {
+			return nil, fmt.Errorf("%s: the address has the option %s more than once: keep one", a.servers(), name)
+		}
 	}
 	return a, nil
 }
 
-// warnOfRepeats logs each option that the address has more than once. It omits the values, which
-// can be secrets.
-func (a *Address) warnOfRepeats() {
-	for _, o := range a.known {
-		if len(a.options[o.Name]) > 1 {
-			a.Log.Warn().Str("broker", a.servers()).Str("option", o.Name).
-				Msg("option_repeated: only the first value of this option counts; remove the others from the address")
-		}
-	}
-}
-
-// Text returns the first value of an option, or its default. It panics if the [Scheme] does not
-// declare the option.
+// Text returns the value of an option, or its default. It panics if the [Scheme] does not declare
+// the option.
 func (a *Address) Text(name string) string {
 	if a.options.Has(name) {
 		return a.options.Get(name)

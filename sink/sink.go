@@ -85,7 +85,6 @@ func Parse(spec string, opts Options) (Sink, error) {
 		}
 		address.DryRun = opts.DryRun
 		address.Log = logging.OrDefault(opts.Log)
-		address.warnOfRepeats()
 		opened, err := s.Open(address, opts.Source)
 		if err == nil {
 			err = address.Err()

@@ -3,10 +3,9 @@ package sink
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/rs/zerolog"
 )
 
 func TestParse(t *testing.T) {
@@ -125,46 +124,29 @@ func TestWordsAsPeopleTypeThem(t *testing.T) {
 
 func TestRepeatedOption(t *testing.T) {
 	t.Parallel()
-	var used string
 	schemes := []Scheme{{
 		Names:   []string{"x"},
 		Options: []Option{Group, {Name: "token"}},
-		Open: func(a *Address, _ string) (Sink, error) {
-			used = a.Text("token")
-			return Discard{}, nil
-		},
-		Receive: func(a *Address) (Source, error) {
-			used = a.Text("token")
-			return nil, nil
-		},
+		Open:    func(*Address, string) (Sink, error) { return Discard{}, nil },
+		Receive: func(*Address) (Source, error) { return nil, nil },
 	}}
-	for query, want := range map[string]int{
-		"token=s3cret1":                             0,
-		"token=s3cret1&token=s3cret2":               1,
-		"token=s3cret1&%74oken=s3cret2&token":       1,
-		"token=s3cret1&group=s3cret2&token=s3cret3": 2,
+	for query, repeated := range map[string]string{
+		"token=s3cret1":                 "",
+		"token=s3cret1&token=s3cret2":   "token",
+		"token=s3cret1&token=s3cret1":   "token",
+		"token=s3cret1&%74oken=s3cret2": "token",
+		"token=s3cret1&token":           "token",
+		"token=s3cret1&group=s3cret2":   "group",
 	} {
 		address := "x://ann:s3cret@h/s3cret?group=g&" + query
-		for kind, open := range map[string]func(zerolog.Logger) error{
-			"sink": func(log zerolog.Logger) error {
-				_, err := Parse(address, Options{Schemes: schemes, Log: log})
-				return err
-			},
-			"source": func(log zerolog.Logger) error {
-				_, err := ParseSource(address, SourceOptions{Schemes: schemes, Log: log})
-				return err
-			},
-		} {
-			var logs strings.Builder
-			used = ""
-			if err := open(zerolog.New(&logs)); err != nil || used != "s3cret1" {
-				t.Errorf("%s with %s: used %q, %v", kind, query, used, err)
-			}
-			text := logs.String()
-			named := strings.Contains(text, `"option":"token"`)
-			if strings.Count(text, "option_repeated") != want || named != (want > 0) || strings.Contains(text, "s3cret") {
-				t.Errorf("%s with %s: want %d warnings without a secret:\n%s", kind, query, want, text)
-			}
+		want := "<nil>"
+		if repeated != "" {
+			want = "x://h: the address has the option " + repeated + " more than once: keep one"
+		}
+		_, sinkErr := Parse(address, Options{Schemes: schemes})
+		_, sourceErr := ParseSource(address, SourceOptions{Schemes: schemes})
+		if fmt.Sprint(sinkErr) != want || fmt.Sprint(sourceErr) != want {
+			t.Errorf("%s: got %v for a sink and %v for a source, want %s", query, sinkErr, sourceErr, want)
 		}
 	}
 }

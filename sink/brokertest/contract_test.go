@@ -228,6 +228,24 @@ func TestWrongOptions(t *testing.T) {
 	}
 }
 
+// Each broker refuses these addresses before it connects, both to send and to receive.
+func TestAmbiguousAddresses(t *testing.T) {
+	t.Parallel()
+	nobody := fmt.Sprint("://ann@127.0.0.1:", freePort(t), "?group=billing&")
+	for _, scheme := range schemes {
+		for options, want := range map[string]string{
+			"password-file=" + os.DevNull:     "password-file: the file is empty",
+			"format=binary&format=structured": "the option format more than once",
+		} {
+			address := scheme.Names[0] + nobody + options
+			_, err := sink.Parse(address, sink.Options{Schemes: schemes})
+			wantError(t, err, want)
+			_, err = openSource(address, zerolog.Nop())
+			wantError(t, err, want)
+		}
+	}
+}
+
 func TestRiskyAddressesWarn(t *testing.T) {
 	t.Parallel()
 	nobody := fmt.Sprint("127.0.0.1:", freePort(t))
