@@ -246,20 +246,27 @@ func TestAmbiguousAddresses(t *testing.T) {
 	}
 }
 
-func TestRiskyAddressesWarn(t *testing.T) {
+// An address that can lose events, or their order, must declare that.
+func TestRiskyAddresses(t *testing.T) {
 	t.Parallel()
 	nobody := fmt.Sprint("127.0.0.1:", freePort(t))
-	for address, want := range map[string]string{
-		"kafka://%s/ev.{type}":            "order_not_kept",
-		"redis://%s?stream=ev.{type}":     "order_not_kept",
-		"redis://%s?primary=a":            "replicas_not_awaited",
-		"amqp://%s?create=true":           "catch_all_queue",
-		"kafka://%s/ev.{aggregate_type}":  "",
-		"redis://%s?primary=a&replicas=1": "",
-		"amqp://%s?create=exchange":       "",
+	for address, declaration := range map[string]string{
+		"kafka://%s/ev.{type}":                  "ordered=false",
+		"kafka://%s/{aggregate_type}-%%7Btype}": "ordered=false",
+		"redis://%s?stream=ev.{type}":           "ordered=false",
+		"amqp://%s?exchange=&key=ev.{type}":     "ordered=false",
+		"amqp://%s?exchange=":                   "ordered=false",
 	} {
-		if _, logs := openWith(t, fmt.Sprintf(address, nobody), schemes...); (logs.count(want) > 0) != (want != "") {
-			t.Errorf("%s: %v", address, logs.lines)
-		}
+		address = fmt.Sprintf(address, nobody)
+		_, err := sink.Parse(address, sink.Options{Schemes: schemes})
+		wantError(t, err, "?"+declaration)
+		openUnchecked(t, withOption(address, declaration))
 	}
+	for _, address := range []string{"kafka://%s/ev.{type}", "redis://%s?stream=ev.{type}"} {
+		_, err := openSource(fmt.Sprintf(address, nobody), zerolog.Nop())
+		wantError(t, err, "?ordered=false")
+	}
+	// One queue or stream can hold all the types.
+	openUnchecked(t, "amqp://"+nobody+"?key={type}")
+	openUnchecked(t, "nats://"+nobody+"/ev.{type}")
 }

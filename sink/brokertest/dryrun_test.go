@@ -142,7 +142,7 @@ func rabbitMQDryRun(t *testing.T, b *Broker) {
 
 	declareBilling(t, amqpChannelIn(t, b, "least"), nil)
 	wantReady(t, at+"?exchange=&key=billing", publish)
-	wantReady(t, at+"?exchange=&key={type}", "the queues * exist", publish)
+	wantReady(t, at+"?exchange=&key={type}&ordered=false", "the queues * exist", publish)
 	wantReady(t, at+"?key=", bound, publish)
 	awaitQueue(t, b, "least", "billing", 0, 0)
 }

@@ -265,7 +265,7 @@ func sinkTopicsByType(t *testing.T, c cluster, name string) {
 			e.Type = fmt.Sprint(i % 2)
 		}
 		events[2*refused].OccurredAt = time.Now().Add(2 * time.Hour)
-		sendAsWorker(t, open(t, c.url(prefix+"{type}")), events)
+		sendAsWorker(t, open(t, c.url(prefix+"{type}?ordered=false")), events)
 		checkArrived(t, c.read(t, prefix+"0"), refused)
 	}
 }

@@ -38,7 +38,7 @@ func SchemeWith(configure func(*amqp.Config)) sink.Scheme {
 			{Name: "max-bytes", Default: "16777216", Help: "the largest message; a larger event is a dead letter"},
 			{Name: "pipeline", Default: "false", Help: "true: faster, for queues that never refuse a message (x-overflow is not reject-publish)"},
 			{Name: "sasl", Default: "plain", Help: "how to log in: plain, or external for the client's certificate"},
-			message.Format, sink.Group, sink.PasswordFile,
+			broker.Ordered, message.Format, sink.Group, sink.PasswordFile,
 		}, sink.TLSOptions...),
 		Open:    func(a *sink.Address, source string) (sink.Sink, error) { return open(a, source, configure) },
 		Receive: func(a *sink.Address) (sink.Source, error) { return receive(a, configure) },
@@ -110,6 +110,11 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*rabbit
 	if s.catchAll && s.exchange == "" {
 		err = errors.Join(err, errors.New("the default exchange takes no bindings: leave out the option create"))
 	}
+	queue := ""
+	if isSink := a.Group == ""; isSink && s.exchange == "" {
+		queue = a.Text("key")
+	}
+	err = cmp.Or(err, broker.CheckOrder(a, queue))
 
 	external := a.Choice("sasl", "plain", "external") == "external"
 	if external && a.Text("cert-file") == "" && configure == nil {

@@ -31,7 +31,7 @@ func SchemeWith(configure func(*client.UniversalOptions)) sink.Scheme {
 			{Name: "replicas", Default: "0", Help: "how many replicas must have an event before it counts as delivered"},
 			{Name: "primary", Default: "", Help: "the name by which Sentinel knows the primary; the hosts are then those of the sentinels"},
 			{Name: "sentinel-password-file", Default: "", Help: "a file with the password of the sentinels"},
-			message.Format, sink.Group, sink.PasswordFile,
+			broker.Ordered, message.Format, sink.Group, sink.PasswordFile,
 		}, sink.TLSOptions...),
 		Open:    func(a *sink.Address, source string) (sink.Sink, error) { return open(a, source, configure) },
 		Receive: func(a *sink.Address) (sink.Source, error) { return receive(a, configure) },
@@ -73,11 +73,11 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 		name:      a.String(),
 	}
 	s.watch.Check = s.form.Check
-	err = errors.Join(streamErr, err, a.Err())
+	orderErr := broker.CheckOrder(a, a.Text("stream"))
+	err = errors.Join(streamErr, orderErr, err, a.Err())
 	if err != nil {
 		return nil, err
 	}
-	broker.WarnOfOrder(a, a.Text("stream"))
 	if connector.isSink && a.Text("primary") != "" && s.replicas == 0 {
 		a.Log.Warn().Stringer("sink", s).Msg("replicas_not_awaited: a failover loses the last events; use ?replicas=1")
 	}

@@ -27,7 +27,8 @@ type Config struct {
 	// AMQP, do not wait by default.
 	Publisher wm.Publisher
 	// Topic is the destination of events. It can contain the placeholders {aggregate_type},
-	// {aggregate_id} and {type}. Defaults to "outbox.event.{aggregate_type}".
+	// {aggregate_id} and {type}. With {type}, an aggregate's events lose their order. Defaults to
+	// "outbox.event.{aggregate_type}".
 	Topic string
 	// Source is the CloudEvents source of every event, such as "/billing". Defaults to "/outbox".
 	Source string

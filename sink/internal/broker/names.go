@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/outbox/outbox/sink"
@@ -23,11 +24,18 @@ func Filter(t message.Template) string {
 // IsFixed reports whether t has no placeholder, so that all events go to the same destination.
 func IsFixed(t message.Template) bool { return t.Pattern("") == t.Pattern("*") }
 
-// WarnOfOrder logs a warning if template spreads the events of one aggregate over several topics or
-// streams, which loses their order.
-func WarnOfOrder(a *sink.Address, template string) {
-	if strings.Contains(template, "{type}") {
-		a.Log.Warn().Stringer("address", a).
-			Msg("order_not_kept: with {type} in the name, consumers get the events of an aggregate out of order; use {aggregate_type}")
+// Ordered is the option that [CheckOrder] reads.
+var Ordered = sink.Option{
+	Name:    "ordered",
+	Default: "true",
+	Help:    "false: allow a destination for each {type}, although an aggregate's events then lose their order",
+}
+
+// CheckOrder returns an error if template spreads the events of one aggregate over several topics,
+// streams or queues, unless the address accepts that they lose their order.
+func CheckOrder(a *sink.Address, template string) error {
+	if a.Yes(Ordered.Name) && strings.Contains(template, "{type}") {
+		return errors.New("with {type} in the destination, an aggregate's events lose their order: use {aggregate_type}, or accept that with ?ordered=false")
 	}
+	return nil
 }
