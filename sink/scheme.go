@@ -166,6 +166,9 @@ func (s Scheme) parse(text string) (*Address, error) {
 	return a, nil
 }
 
+// Has reports whether the address sets an option.
+func (a *Address) Has(name string) bool { return a.options.Has(name) }
+
 // Text returns the value of an option, or its default. It panics if the [Scheme] does not declare
 // the option.
 func (a *Address) Text(name string) string {

@@ -216,6 +216,7 @@ func TestWrongOptions(t *testing.T) {
 		"redis://h/zero":                         "the number of the database",
 		"rediss://h/0?ca-file=/none":             "ca-file: open /none",
 		"redis://h?sentinel-password-file=/none": "needs the option primary",
+		"redis://h?primary=a&replicas=":          `"" is not a whole number`,
 		"kafka://h?sasl=oauthbearer":             "is not one of plain",
 		"amqps://h?sasl=external":                "needs the options cert-file",
 		"amqp://h?exchange=&create=true":         "takes no bindings",
@@ -255,6 +256,8 @@ func TestRiskyAddresses(t *testing.T) {
 		"kafka://%s/{aggregate_type}-%%7Btype}": "ordered=false",
 		"redis://%s?stream=ev.{type}":           "ordered=false",
 		"amqp://%s?exchange=&key=ev.{type}":     "ordered=false",
+		"redis://%s?primary=a":                  "replicas=0",
+		"rediss://%s/1?primary=a&group=b":       "replicas=1",
 		"amqp://%s?exchange=":                   "ordered=false",
 	} {
 		address = fmt.Sprintf(address, nobody)

@@ -74,6 +74,15 @@ func wantError(t *testing.T, err error, text string) {
 	}
 }
 
+// wantWaiting expects an error that makes the events in scope wait, without using attempts.
+func wantWaiting(t *testing.T, err error, scope dispatch.Scope, text string) {
+	t.Helper()
+	wantError(t, err, text)
+	if got := dispatch.ScopeOf(err); got != scope {
+		t.Errorf("%v has the scope %v, want %v", err, got, scope)
+	}
+}
+
 // openWith returns the unchecked sink of an address, and its log.
 func openWith(t *testing.T, address string, schemes ...sink.Scheme) (sink.Sink, *recordedLog) {
 	t.Helper()

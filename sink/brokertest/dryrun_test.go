@@ -154,6 +154,8 @@ func TestRedisDryRun(t *testing.T) {
 	sender := "redis://sender:secret@" + b.server
 	wantReady(t, b.Address+"?stream=events")
 	wantReady(t, b.Address, "each key outbox.event.*")
+	wantReady(t, sender+"?stream=outbox.event.all", "the key outbox.event.all is a stream")
+	addRedisUsers(t, b, "-info")
 	wantReady(t, sender+"?stream=outbox.event.all", "the key outbox.event.all is a stream", "maxmemory-policy")
 	wantNotReady(t, sender+"?stream=other", "may not write to the stream other")
 	wantNotReady(t, sender+"?replicas=1", "'wait' command")
@@ -165,7 +167,7 @@ func TestRedisDryRun(t *testing.T) {
 	}
 	must(t, openUnchecked(t, b.Address+"?stream=").Handle(t.Context(), newEvent("order"))) // as in earlier releases
 
-	addRedisUsers(t, b, "+select +type +info")
+	addRedisUsers(t, b, "+select +type")
 	wantReady(t, sender+"/1?stream=outbox.event.all")
 
 	awaitAnswer(t, b, "OK", "set", "text", "a")

@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,6 +15,7 @@ import (
 
 	redisclient "github.com/redis/go-redis/v9"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/sink"
@@ -82,9 +85,8 @@ func TestRedisCluster(t *testing.T) {
 		addRedisUsers(t, b, "+cluster|slots +command")
 	}
 	awaitAnswer(t, nodes[1], "OK", "config", "set", "maxmemory", "1gb", "maxmemory-policy", "allkeys-lru")
-	s, logs := openWith(t, first.Address, redis.Scheme)
-	must(t, s.(sink.Checker).Check(t.Context()))
-	logs.await(t, "streams_evictable")
+	wantNotReady(t, "redis://sender:secret@"+first.server, "maxmemory-policy allkeys-lru")
+	awaitAnswer(t, nodes[1], "OK", "config", "set", "maxmemory-policy", "noeviction")
 	must(t, cmp.Or(sendAll(t, open(t, "redis://sender:secret@"+first.server), numbered(4, 1, "a", "b", "c", "d")...)...))
 	receive(t, "redis://inbox:secret@"+first.server+"?group=billing").await(t, 604)
 	wantNotReady(t, "redis://sender:secret@"+first.server+"?replicas=1", "'watch' command")
@@ -93,6 +95,23 @@ func TestRedisCluster(t *testing.T) {
 		reason = "DB index is out of range"
 	}
 	wantNotReady(t, "redis://"+first.server+"/1", reason)
+}
+
+func TestRedisClusterWithAReplica(t *testing.T) {
+	t.Parallel()
+	primary := startNode(t, nil)
+	replica := startNode(t, primary)
+	awaitAnswer(t, primary, "OK", "cluster", "addslotsrange", 0, 16383)
+	awaitAnswer(t, replica, "OK", "cluster", "replicate", redisClient(t, primary).ClusterMyID(t.Context()).Val())
+	awaitAnswer(t, replica, "master_link_status:up", "info", "replication")
+	awaitAnswer(t, primary, "cluster_state:ok", "cluster", "info")
+	sendUntilTaken(t, open(t, primary.Address+"?replicas=0"), newEvent("order"))
+	for _, b := range []*Broker{primary, replica} { // A replica is listed once it has data.
+		awaitAnswer(t, b, replica.port(), "cluster", "slots")
+	}
+	wantNotReady(t, primary.Address, "?replicas=1")
+	wantWaiting(t, openUnchecked(t, primary.Address).Handle(t.Context(), newEvent("order")), dispatch.ScopeReceiver, "?replicas=1")
+	receive(t, primary.Address).await(t, 1)
 }
 
 // The address now points to a new primary, and the old primary keeps running as its replica.
@@ -217,36 +236,61 @@ func TestRedisInboxTakesOverFromAnotherConsumer(t *testing.T) {
 	r.checkOrder(t)
 }
 
+// A sink adds nothing to a server that can evict streams, but an inbox reads what is there.
 func TestRedisEviction(t *testing.T) {
 	t.Parallel()
-	b := startRedis(t)
 	for _, c := range []struct {
 		policy, limit, rules string
-		warnings             int
+		waits                bool
 	}{
-		{"allkeys-lru", "1gb", "-config", 1},
-		{"allkeys-lfu", "1gb", "-info", 1},
-		{"allkeys-lru", "1gb", "-config -info", 0},
-		{"allkeys-lru", "0", "", 0},
-		{"volatile-lru", "1gb", "", 0},
-		{"noeviction", "1gb", "", 0},
+		{"allkeys-lru", "1gb", "-config", true},
+		{"allkeys-lfu", "1gb", "-info", true},
+		{"allkeys-random", "1gb", "", true},
+		{"allkeys-lru", "1gb", "-config -info", false},
+		{"allkeys-lru", "0", "", false},
+		{"volatile-lru", "1gb", "", false},
+		{"volatile-ttl", "1gb", "", false},
+		{"noeviction", "1gb", "", false},
 	} {
-		operator := redisClient(t, b)
-		must(t, operator.ConfigSet(t.Context(), "maxmemory-policy", c.policy).Err())
-		must(t, operator.ConfigSet(t.Context(), "maxmemory", c.limit).Err())
-		must(t, operator.ACLSetUser(t.Context(), "app", strings.Fields("on >pw ~* +@all "+c.rules)...).Err())
-		address := "redis://app:pw@" + b.server + "?group=billing"
-		s, logs := openWith(t, address, redis.Scheme)
-		must(t, s.Handle(t.Context(), newEvent("order")))
-		must(t, s.(sink.Checker).Check(t.Context()))
-		r := receive(t, address)
-		r.await(t, 1)
-		r.end()
-		awaitAnswer(t, b, "blocked_clients:0", "info", "clients")
-		if logs.count("streams_evictable") != c.warnings || r.log.count("streams_evictable") != c.warnings {
-			t.Errorf("%+v: the sender has logged %v, and the inbox %v", c, logs.lines, r.log.lines)
-		}
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			b := startRedis(t)
+			must(t, open(t, b.Address).Handle(t.Context(), newEvent("order")))
+			operator := redisClient(t, b)
+			must(t, operator.ConfigSet(t.Context(), "maxmemory-policy", c.policy).Err())
+			must(t, operator.ConfigSet(t.Context(), "maxmemory", c.limit).Err())
+			must(t, operator.ACLSetUser(t.Context(), "app", strings.Fields("on >pw ~* +@all "+c.rules)...).Err())
+			address := "redis://app:pw@" + b.server
+			if !c.waits {
+				must(t, open(t, address).Handle(t.Context(), newEvent("order")))
+				return
+			}
+			wantNotReady(t, address, c.policy)
+			wantWaiting(t, openUnchecked(t, address).Handle(t.Context(), newEvent("order")), dispatch.ScopeReceiver, c.policy)
+			if entries := b.Read(t); len(entries) != 1 {
+				t.Errorf("the stream has %d entries, want only the earlier one", len(entries))
+			}
+			receive(t, address).await(t, 1)
+		})
 	}
+}
+
+// A running sink follows the policy in both directions, also behind Sentinel.
+func TestRedisEvictionChanges(t *testing.T) {
+	t.Parallel()
+	b := startRedisWith(t, "--maxmemory", "1gb")
+	file := filepath.Join(t.TempDir(), "conf")
+	must(t, os.WriteFile(file, []byte("sentinel monitor main 127.0.0.1 "+b.port()+" 1\n"), 0o600))
+	sentinel := startRedisWith(t, file, "--sentinel")
+	sinks := []sink.Sink{open(t, b.Address), open(t, sentinel.Address+"?primary=main&replicas=0")}
+	awaitAnswer(t, b, "OK", "config", "set", "maxmemory-policy", "allkeys-lru")
+	for _, s := range sinks {
+		awaitFailure(t, s, "order", dispatch.ScopeReceiver, "set it to noeviction")
+	}
+	awaitAnswer(t, b, "OK", "config", "set", "maxmemory-policy", "noeviction")
+	for _, s := range sinks {
+		must(t, s.Handle(t.Context(), newEvent("order")))
+	}
+	receive(t, sentinel.Address+"?primary=main").await(t, len(b.Read(t))) // it needs no ?replicas=
 }
 
 // Each run of `outbox run --once` has a new sink. It must not add an entry that it cannot confirm.

@@ -6,33 +6,35 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	client "github.com/redis/go-redis/v9"
-	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/sink"
 )
+
+var errReplicasUndeclared = errors.New("a failover can lose the latest events: wait for a replica with ?replicas=1, or accept that with ?replicas=0")
 
 // connector creates the right kind of client for an address (single server, cluster or Sentinel),
 // and replaces the client after a failure.
 type connector struct {
 	options func() *client.UniversalOptions
 	isSink  bool // false for a source
-	log     zerolog.Logger
+	// needsReplicas is true for a sink whose address lacks the option replicas.
+	needsReplicas bool
 
 	// lifetime is canceled by close. That interrupts the clients other than current: one that is
 	// still connecting, and those that were replaced while in use.
 	lifetime context.Context
 	cancel   context.CancelFunc
 
-	mu             sync.Mutex
-	current        *connection // nil if the next acquire must connect
-	connectErr     error       // the result of the last attempt to connect
-	failedAt       time.Time
-	evictionPolicy string // the eviction.policy of the last connection
+	mu         sync.Mutex
+	current    *connection // nil if the next acquire must connect
+	connectErr error       // the result of the last attempt to connect
+	failedAt   time.Time
 }
 
 // connection is a go-redis client, which has its own pool of sockets. Deliveries share it.
@@ -69,6 +71,12 @@ func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*c
 		DisableIdentity: true,
 	}
 
+	isSink := a.Group == ""
+	needsReplicas := isSink && !a.Has("replicas")
+	if needsReplicas && common.MasterName != "" {
+		return nil, errReplicasUndeclared
+	}
+
 	port := ":6379"
 	if common.MasterName != "" {
 		port = ":26379"
@@ -101,11 +109,11 @@ func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*c
 
 	lifetime, cancel := context.WithCancel(context.Background())
 	return &connector{
-		options:  options,
-		isSink:   a.Group == "",
-		log:      a.Log.With().Stringer("address", a).Logger(),
-		lifetime: lifetime,
-		cancel:   cancel,
+		options:       options,
+		isSink:        isSink,
+		needsReplicas: needsReplicas,
+		lifetime:      lifetime,
+		cancel:        cancel,
 	}, nil
 }
 
@@ -141,38 +149,64 @@ func (cn *connector) acquire(ctx context.Context) (*connection, error) {
 	case cn.failedAt.After(calledAt): // another call failed while this one waited for the lock
 		return nil, cn.connectErr
 	default:
-		cn.current, cn.connectErr = cn.connect(ctx)
+		cn.current, cn.connectErr = cn.connectSafely(ctx)
 		if cn.connectErr != nil {
 			cn.failedAt = time.Now()
 			return nil, cn.connectErr
 		}
-		cn.warnOfEviction(ctx, cn.current)
 	}
 	cn.current.users.Add(1)
 	return cn.current, nil
 }
 
-// warnOfEviction queries the eviction policy of a new connection, and logs a warning if the policy
-// can delete streams. The caller must hold cn.mu.
-func (cn *connector) warnOfEviction(ctx context.Context, c *connection) {
+// connectSafely connects. For a sink, it returns an error if the servers could lose events that
+// they have confirmed. A source reads from any server, because that saves the events.
+func (cn *connector) connectSafely(ctx context.Context) (*connection, error) {
+	c, err := cn.connect(ctx)
+	if err != nil || !cn.isSink {
+		return c, err
+	}
 	unwatch := cn.interruptOnClose(c)
 	defer unwatch()
 	c.eviction = queryEviction(ctx, c)
-	policy := c.eviction.policy
-	if policy != "" && policy != cn.evictionPolicy {
-		cn.log.Warn().Str("policy", policy).
-			Msg("streams_evictable: when its memory is full, Redis deletes whole streams with their unread events; set maxmemory-policy to noeviction")
+	err = c.eviction.check()
+	if err == nil && cn.needsReplicas && c.cluster != nil {
+		err = checkNoReplicas(ctx, c.cluster)
 	}
-	cn.evictionPolicy = policy
+	if err != nil {
+		_ = c.Close()
+		return nil, err
+	}
+	go cn.watchEviction(c)
+	return c, nil
 }
 
-// release ends one use of c. If failed is true, the next acquire reconnects, because the primary,
-// the password or the certificate may have changed. c is closed once its last user releases it.
+// checkNoReplicas returns an error if a cluster has a replica to fail over to.
+func checkNoReplicas(ctx context.Context, cluster *client.ClusterClient) error {
+	slots, err := cluster.ClusterSlots(ctx).Result()
+	if slices.ContainsFunc(slots, func(s client.ClusterSlot) bool { return len(s.Nodes) > 1 }) {
+		return errReplicasUndeclared
+	}
+	return err
+}
+
+// release ends one use of c. If failed is true, it retires c, because the primary, the password or
+// the certificate may have changed.
 func (cn *connector) release(c *connection, failed bool) {
 	c.users.Done()
-	if !failed {
-		return
+	if failed {
+		cn.retire(c)
 	}
+}
+
+func (cn *connector) isCurrent(c *connection) bool {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	return cn.current == c
+}
+
+// retire makes the next acquire reconnect. c is closed once its last user releases it.
+func (cn *connector) retire(c *connection) {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
 	if cn.current == c {

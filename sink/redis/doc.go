@@ -9,6 +9,9 @@
 // Only the events of one destination wait if a key is forbidden, or is not a stream. The errors OOM
 // and MISCONF mean that the server's memory or disk is full.
 //
+// A sink reads maxmemory-policy from each primary when it connects, and then every 5 s. All events
+// wait while a primary has a memory limit and an allkeys-* policy. An inbox keeps reading.
+//
 // The guide lists the [size limits] above which an event becomes a dead letter.
 //
 // # Dry run
@@ -27,8 +30,7 @@
 //
 // # Further privileges
 //
-// The guide lists the additional [privileges] that some set-ups need, and the optional ones. The
-// warning streams_evictable is logged when a sink or an inbox connects.
+// The guide lists the additional [privileges] that some set-ups need, and the optional ones.
 //
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 // [size limits]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#a-message-is-too-large

@@ -2,10 +2,22 @@ package redis
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	client "github.com/redis/go-redis/v9"
+
+	"github.com/outbox/outbox/internal/lib/pause"
+)
+
+const (
+	// evictionInterval is how often a sink looks for a changed policy.
+	evictionInterval = 5 * time.Second
+	// unknownEvictionInterval applies until the servers have revealed their policy. It is longer,
+	// because a server records each forbidden command.
+	unknownEvictionInterval = time.Minute
 )
 
 // eviction describes whether the primaries can delete streams when their memory is full.
@@ -14,6 +26,30 @@ type eviction struct {
 	known bool
 	// policy is a reported policy that can delete streams, or "" if there is none.
 	policy string
+}
+
+// check returns an error if a primary can delete streams.
+func (e eviction) check() error {
+	if e.policy == "" {
+		return nil
+	}
+	return fmt.Errorf("with maxmemory-policy %s, a full Redis deletes streams with their unread events: set it to noeviction", e.policy)
+}
+
+// watchEviction retires c once a primary can delete streams, so that the next delivery has to pass
+// [connector.connectSafely]. It returns when c is no longer current.
+func (cn *connector) watchEviction(c *connection) {
+	interval := unknownEvictionInterval
+	for latest := c.eviction; latest.policy == ""; latest = queryEviction(cn.lifetime, c) {
+		if latest.known {
+			interval = evictionInterval
+		}
+		err := pause.For(cn.lifetime, interval)
+		if err != nil || !cn.isCurrent(c) {
+			return
+		}
+	}
+	cn.retire(c)
 }
 
 // queryEviction queries all primaries. If a server does not reveal its policy, the result says that

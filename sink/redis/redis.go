@@ -28,7 +28,7 @@ func SchemeWith(configure func(*client.UniversalOptions)) sink.Scheme {
 		Options: append([]sink.Option{
 			{Name: "stream", Default: "outbox.event.{aggregate_type}", Help: "the stream, with {aggregate_type}, {aggregate_id} or {type}"},
 			{Name: "maxlen", Default: "0", Help: "about how many entries a stream keeps; 0: all"},
-			{Name: "replicas", Default: "0", Help: "how many replicas must have an event before it counts as delivered"},
+			{Name: "replicas", Default: "0", Help: "how many replicas must have an event before it counts as delivered; required with Sentinel, and in a cluster with replicas"},
 			{Name: "primary", Default: "", Help: "the name by which Sentinel knows the primary; the hosts are then those of the sentinels"},
 			{Name: "sentinel-password-file", Default: "", Help: "a file with the password of the sentinels"},
 			broker.Ordered, message.Format, sink.Group, sink.PasswordFile,
@@ -77,9 +77,6 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 	err = errors.Join(streamErr, orderErr, err, a.Err())
 	if err != nil {
 		return nil, err
-	}
-	if connector.isSink && a.Text("primary") != "" && s.replicas == 0 {
-		a.Log.Warn().Stringer("sink", s).Msg("replicas_not_awaited: a failover loses the last events; use ?replicas=1")
 	}
 	return s, nil
 }
