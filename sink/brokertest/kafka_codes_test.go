@@ -16,7 +16,6 @@ import (
 
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/sink/kafka"
 )
 
 // Each of Kafka's error codes, and some that it does not have yet, is the lasting response to the
@@ -95,10 +94,10 @@ func effectOf(t *testing.T, failure error) string {
 	return map[dispatch.Scope]string{dispatch.ScopeDestination: "topic waits", dispatch.ScopeRate: "slower", dispatch.ScopeReceiver: "all wait"}[o.Scope]
 }
 
-// A service may give no producer ids. Its events arrive all the same, with one warning.
+// A service may give no producer ids. Its events wait, unless the address accepts that.
 func TestKafkaWithoutProducerIDs(t *testing.T) {
 	t.Parallel()
-	for _, reason := range []*kerr.Error{kerr.ClusterAuthorizationFailed, kerr.CoordinatorLoadInProgress, nil} {
+	for _, reason := range []*kerr.Error{kerr.ClusterAuthorizationFailed, kerr.InvalidRecord, kerr.CoordinatorLoadInProgress, nil} {
 		b := startFakeKafka(t)
 		b.kafka.ControlKey(kmsg.InitProducerID.Int16(), func(request kmsg.Request) (kmsg.Response, error, bool) {
 			b.kafka.KeepControl()
@@ -107,14 +106,13 @@ func TestKafkaWithoutProducerIDs(t *testing.T) {
 			}
 			return &kmsg.InitProducerIDResponse{Version: request.GetVersion(), ErrorCode: reason.Code}, nil, true
 		})
-		s, logs := openWith(t, b.Address, kafka.Scheme)
-		for _, e := range numbered(10, 2, "order") {
-			must(t, s.Handle(t.Context(), e))
+		if reason != nil && !reason.Retriable {
+			wantNotReady(t, b.Address, "?idempotent=false")
 		}
+		refused := openUnchecked(t, b.Address).Handle(t.Context(), newEvent("order"))
+		wantWaiting(t, refused, dispatch.ScopeReceiver, "?idempotent=false")
+		sendUntilTaken(t, open(t, b.Address+"&idempotent=false"), numbered(10, 2, "order")...)
 		checkArrived(t, b.Read(t), 10)
-		if n := logs.count("no_producer_id"); n != 1 {
-			t.Errorf("%v: %d warnings", reason, n)
-		}
 	}
 }
 

@@ -1,7 +1,6 @@
 package brokertest
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -14,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -57,7 +55,7 @@ func TestKafkaProducerOptions(t *testing.T) {
 		hooks := new(producerHooks)
 		s, _ := openWith(t, "kafka://"+b.server+"/other?create=true", kafka.SchemeWith(
 			kgo.WithHooks(hooks), kgo.RecordPartitioner(last), kgo.ProducerBatchCompression(kgo.GzipCompression()),
-			kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(time.Millisecond), kgo.MetadataMinAge(10*time.Second),
+			kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.MetadataMinAge(10*time.Second),
 			kgo.DefaultProduceTopic("outbox.event.all"), kgo.DefaultProduceTopicAlways()))
 		must(t, cmp.Or(sendAll(t, s, numbered(20, 5, "order")...)...))
 		pgtest.Eventually(t, func() error {
@@ -101,13 +99,13 @@ func produceWith(t *testing.T, query string, opts ...kgo.Opt) (all []produced) {
 		return nil, nil, false
 	})
 	scheme := kafka.SchemeWith(append(opts, kgo.AllowAutoTopicCreation())...)
-	s, logs := openWith(t, "kafka://"+b.server+"/outbox.event.{aggregate_type}"+query, scheme)
+	s, _ := openWith(t, "kafka://"+b.server+"/outbox.event.{aggregate_type}"+query, scheme)
 	must(t, cmp.Or(sendAll(t, s, numbered(200, 20, "order", strings.Repeat("x", 200))...)...))
 	pgtest.Eventually(t, func() error {
 		mu.Lock()
 		defer mu.Unlock()
-		if missing != 0 || logs.count("option_ignored") > 0 {
-			return fmt.Errorf("%d records are missing; log: %v", missing, logs.warnings(time.Time{}))
+		if missing != 0 {
+			return fmt.Errorf("%d records are missing", missing)
 		}
 		return nil
 	})
@@ -121,7 +119,7 @@ func wantOfAll(t *testing.T, what string, all []produced, holds func(produced) b
 	}
 }
 
-// Each producer option of franz-go works, or opening the sink says that it does not.
+// Each producer option of franz-go works, or the sink refuses it.
 func TestKafkaEveryProducerOption(t *testing.T) {
 	t.Parallel()
 	gzip, err := kgo.DefaultCompressor(kgo.GzipCompression())
@@ -164,14 +162,8 @@ func TestKafkaEveryProducerOption(t *testing.T) {
 		if name == "MaxProduceRequestsInflightPerBroker" {
 			opts = append(opts, kgo.DisableIdempotentWrite()) // franz-go demands that
 		}
-		var log bytes.Buffer
-		s, err := sink.Parse(b.Address, sink.Options{Source: "/test", Schemes: []sink.Scheme{kafka.SchemeWith(opts...)}, Log: zerolog.New(&log)})
-		must(t, err)
-		if strings.Count(log.String(), "option_ignored") != 1 || !strings.Contains(log.String(), `"kgo.`+name+`"`) {
-			t.Errorf("%s: the log has %q", name, &log)
-		}
-		must(t, s.Handle(t.Context(), newEvent("order")))
-		s.(sink.Closer).Close()
+		_, err := sink.Parse(b.Address, sink.Options{Source: "/test", Schemes: []sink.Scheme{kafka.SchemeWith(opts...)}})
+		wantError(t, err, "kgo."+name+" has no effect")
 	}
 
 	tested := []string{

@@ -295,18 +295,7 @@ func sinkTopicsBeingCreated(t *testing.T, c cluster, name string) {
 	checkArrived(t, c.read(t, name), len(events))
 }
 
-func sinkCompactedTopic(t *testing.T, c cluster, name string) {
-	for i, policy := range []string{"delete", "compact", "delete,compact"} {
-		topic := fmt.Sprint(name, i)
-		c.createTopic(t, topic, 1, "cleanup.policy="+policy)
-		s, logs := openWith(t, c.url(topic), kafka.Scheme)
-		sendUntilTaken(t, s, newEvent("order"))
-		sendUntilTaken(t, s, newEvent("order"))
-		if logs.count("topic_compacted") != min(i, 1) {
-			t.Errorf("%s: %v", policy, logs.warnings(time.Time{}))
-		}
-	}
-}
+func sinkCompactedTopic(t *testing.T, c cluster, name string) { compactedTopics(t, c.Address(), name) }
 
 // Kafka validates each batch, and a consumer gets the timestamps back, also if they are unordered.
 func sinkCodecs(t *testing.T, c cluster, name string) {

@@ -12,11 +12,14 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/installed"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/sink"
 )
 
 // ask sends a request to a broker.
@@ -102,6 +105,40 @@ func TestKafkaTopicMadeAgain(t *testing.T) {
 		sendUntilTaken(t, s, events[1:]...)
 		checkArrived(t, b.Read(t), len(events))
 	}
+}
+
+func TestKafkaCompaction(t *testing.T) {
+	t.Parallel()
+	compactedTopics(t, startFakeKafka(t).server, "compacted")
+}
+
+// compactedTopics sends to topics with each policy. Only the events of compacted topics wait, until
+// the address accepts compaction or the policy changes.
+func compactedTopics(t *testing.T, server, prefix string) {
+	admin, err := kadm.NewOptClient(kgo.SeedBrokers(server))
+	must(t, err)
+	defer admin.Close()
+	for name, policy := range map[string]string{"plain": "delete", "only": "compact", "both": "delete,compact"} {
+		_, err := admin.CreateTopic(t.Context(), 1, -1, map[string]*string{"cleanup.policy": &policy}, prefix+"."+name)
+		must(t, err)
+	}
+	at := "kafka://" + server + "/" + prefix
+	s := openUnchecked(t, at+".{aggregate_type}")
+	sendUntilTaken(t, s, newEvent("plain"))
+	must(t, s.(sink.Checker).Check(t.Context()))
+	for _, name := range []string{"only", "both"} {
+		topic := prefix + "." + name
+		awaitFailure(t, s, name, dispatch.ScopeDestination, "topic "+topic+" is compacted")
+		wantNotReady(t, at+"."+name, "?compacted=true")
+		errs := sendAll(t, s, newEvent(name), newEvent("plain"))
+		wantWaiting(t, errs[0], dispatch.ScopeDestination, "?compacted=true")
+		must(t, errs[1])
+		sendUntilTaken(t, open(t, at+"."+name+"?compacted=true"), numbered(1, 1, name)...)
+		checkArrived(t, readKafka(t, server, topic), 1)
+	}
+	_, err = admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("delete")}}, prefix+".only")
+	must(t, err)
+	sendUntilTaken(t, s, newEvent("only"))
 }
 
 func TestKafkaTimestamp(t *testing.T) {

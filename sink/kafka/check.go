@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -20,8 +21,8 @@ import (
 var legalTopic = regexp.MustCompile(fmt.Sprintf(`^[a-zA-Z0-9._-]{1,%d}$`, maxTopicBytes))
 
 // Check verifies that each broker responds at its advertised address and accepts the credentials,
-// and that the user may write to at least one matching topic. If the topic name has a placeholder,
-// the topics of some events can still be missing.
+// and that the sink may write to at least one matching topic. If the topic name has a placeholder,
+// the topics of some events can still be missing or compacted.
 func (s *kafkaSink) Check(ctx context.Context) error {
 	s.unchecked.Set(nil)
 	if !legalTopic.MatchString(s.topic.Pattern("_")) {
@@ -39,6 +40,9 @@ func (s *kafkaSink) Check(ctx context.Context) error {
 	if len(topics) > 0 && !slices.ContainsFunc(topics, maybeWritable) {
 		return fmt.Errorf("%s: the user may not write to topic %s", s, pattern)
 	}
+	if err := cmp.Or(s.checkCompaction(ctx, topics), s.checkProducerID(ctx)); err != nil {
+		return fmt.Errorf("%s: %w", s, err)
+	}
 
 	var unchecked []string
 	switch {
@@ -51,6 +55,38 @@ func (s *kafkaSink) Check(ctx context.Context) error {
 	}
 	s.unchecked.Set(append(unchecked, "whether each partition has as many replicas as min.insync.replicas demands"))
 	return nil
+}
+
+// checkCompaction returns an error if the sink would refuse all of topics as compacted.
+func (s *kafkaSink) checkCompaction(ctx context.Context, topics []kmsg.MetadataResponseTopic) error {
+	infos := make(map[string]*topicInfo)
+	for _, topic := range topics {
+		if !topic.IsInternal {
+			infos[*topic.Topic] = new(topicInfo)
+		}
+	}
+	if s.allowsCompaction || len(infos) == 0 {
+		return nil
+	}
+	s.addSettings(ctx, infos)
+	for _, t := range infos {
+		if !t.compacted {
+			return nil
+		}
+	}
+	return compactedTopic(slices.Min(slices.Collect(maps.Keys(infos))))
+}
+
+// checkProducerID returns an error if the brokers refuse a producer id for a lasting reason.
+func (s *kafkaSink) checkProducerID(ctx context.Context) error {
+	if !s.options.idempotent {
+		return nil
+	}
+	refusal := new(producer).askForID(ctx, s)
+	if refusal == nil || isTransient(refusal) {
+		return nil
+	}
+	return noProducerID(refusal)
 }
 
 // Unchecked lists the conditions that the latest [kafkaSink.Check] did not verify.

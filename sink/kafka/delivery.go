@@ -3,12 +3,14 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/pause"
 )
 
@@ -42,7 +44,7 @@ func (d *delivery) run(ctx context.Context) {
 
 // encode returns the batches ready to be sent, or fails them all.
 func (d *delivery) encode(ctx context.Context, batches []*batch) (ready []*batch) {
-	err := d.register(ctx)
+	err := d.register(ctx, batches)
 	for _, b := range batches {
 		b.err = err
 		if err != nil {
@@ -96,6 +98,11 @@ func (d *delivery) nextBatches(ctx context.Context) []*batch {
 			if !beingCreated {
 				o.err = s.classify(r, t.err)
 			}
+			continue
+		}
+		if t.compacted && !s.allowsCompaction {
+			s.topics.expireSettings(r.Topic) // to notice a repair within seconds
+			o.err = dispatch.Blocked(fmt.Errorf("produce to %s: %w", s.name, compactedTopic(r.Topic)))
 			continue
 		}
 		r.Timestamp = s.timestamps.choose(r.Timestamp, now, t.retention)

@@ -23,10 +23,10 @@
 // request to it times out, which takes 10 to 15 s with the default ?request-timeout=5s. In rare
 // cases, such a request is still stored after newer events.
 //
-// Only the events of one destination wait if a topic is missing or forbidden, or if a partition has
-// no reachable leader or too few in-sync replicas. The error for a missing topic has a
-// kafka-topics.sh command. If you use TLS or a login, that command reads an administrator's client
-// settings from your file admin.properties.
+// Only the events of one destination wait if a topic is missing, forbidden or compacted, or if a
+// partition has no reachable leader or too few in-sync replicas. The error for a missing topic has
+// a kafka-topics.sh command. If you use TLS or a login, that command reads an administrator's
+// client settings from your file admin.properties.
 //
 // An error with "at its advertised address" means that the broker is down, or that the worker
 // cannot reach the address in its advertised.listeners.
@@ -66,7 +66,7 @@
 //
 // The sink reads cleanup.policy, retention.ms and max.message.bytes at first use and every five
 // minutes, which requires the permission DescribeConfigs. Without that permission, the sink assumes
-// a retention of seven days, and cannot warn of compaction. It also has to split a batch in half
+// a retention of seven days, and cannot detect compaction. It also has to split a batch in half
 // whenever Kafka refuses the batch as too large, which is slower but keeps the order.
 //
 // # Why the sink has its own producer

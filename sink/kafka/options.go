@@ -59,19 +59,19 @@ var ignoredOptions = []string{
 	"RecordRetries", "StreamingCompression", "TransactionTimeout", "TransactionalID", "UnknownTopicRetries",
 }
 
-// warnOfIgnoredOptions logs each of the [ignoredOptions] that the program has changed.
-func (s *kafkaSink) warnOfIgnoredOptions() {
+// refuseIgnoredOptions returns an error if the program has changed one of the [ignoredOptions].
+func refuseIgnoredOptions(client *kgo.Client) error {
 	defaults, err := kgo.NewClient(kgo.ProducerLinger(0)) // it never connects
 	if err != nil {
-		return
+		return err
 	}
 	defer defaults.Close()
 	for _, name := range ignoredOptions {
-		if s.client.OptValue(name) != defaults.OptValue(name) {
-			s.log.Warn().Stringer("sink", s).Str("option", "kgo."+name).
-				Msg("option_ignored: the sink does not use the client's producer, so this option has no effect")
+		if client.OptValue(name) != defaults.OptValue(name) {
+			return fmt.Errorf("kgo.%s has no effect, because the sink does not use the client's producer: remove it from SchemeWith", name)
 		}
 	}
+	return nil
 }
 
 // deliveryTimeout limits one delivery, including its retries.

@@ -2,11 +2,15 @@ package kafka
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math"
-	"time"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/outbox/outbox/sink"
 )
 
 // producer numbers the batches of one delivery at a time, so that a broker drops a batch that it
@@ -18,7 +22,6 @@ type producer struct {
 	start *sequence
 	// generation is that of the [topicCache] when the producer got its id.
 	generation int64
-	refusedAt  time.Time
 }
 
 // partitionLog tells a partition from that of an earlier topic with the same name.
@@ -36,9 +39,8 @@ type sequence struct {
 	endOffset int64 // where the latest confirmed batch ends
 }
 
-// register asks for a producer id if there is none. If the brokers respond but give none, batches
-// go without an id for a while. It returns an error only if no broker responds.
-func (d *delivery) register(ctx context.Context) error {
+// register asks for a producer id if there is none, and returns an error if it gets none.
+func (d *delivery) register(ctx context.Context, batches []*batch) error {
 	s := d.sink
 	p := d.producer
 	// If a topic has vanished, the cluster may be new, and give the same id to another client.
@@ -46,28 +48,40 @@ func (d *delivery) register(ctx context.Context) error {
 		p.generation = generation
 		p.start = nil
 	}
-	for p.start == nil && s.options.idempotent && time.Since(p.refusedAt) > topicRefreshInterval {
+	for p.start == nil && s.options.idempotent {
 		refusal := p.askForID(ctx, s)
 		if refusal == nil {
 			s.failures.clear(producerIDs)
 			break
 		}
-		_, err := s.metadata(ctx, noTopics)
+		request := kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: true}
+		for _, name := range topicsOf(batches) {
+			request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		}
+		response, err := s.metadata(ctx, request)
 		if err != nil {
 			return err
 		}
-		recent := s.failures.add(producerIDs)
-		if recent && isTransient(refusal) {
-			d.pause(ctx)
-			continue
+		// Kafka gives no id to a user who may write to no topic.
+		if errors.Is(refusal, kerr.ClusterAuthorizationFailed) && !slices.ContainsFunc(response.Topics, maybeWritable) {
+			return kerr.TopicAuthorizationFailed
 		}
-		p.refusedAt = time.Now()
-		s.warnOfNoID.Do(func() {
-			s.log.Warn().Stringer("sink", s).Err(refusal).
-				Msg("no_producer_id: without one, Kafka cannot drop a request that is repeated or arrives late")
-		})
+		recent := s.failures.add(producerIDs)
+		if !recent || !isTransient(refusal) {
+			return noProducerID(refusal)
+		}
+		d.pause(ctx)
 	}
 	return nil
+}
+
+// noProducerID does not wrap refusal, whose code must not be taken for the result of a record.
+func noProducerID(refusal error) error {
+	advice := "if these brokers have no idempotent producers, accept repeats and disorder with ?idempotent=false"
+	if errors.Is(refusal, kerr.ClusterAuthorizationFailed) {
+		advice = "grant IdempotentWrite on the cluster, or accept repeats and disorder with ?idempotent=false"
+	}
+	return fmt.Errorf("the sink gets no producer id (%s): %s", sink.Broken(refusal).Error(), advice)
 }
 
 func (p *producer) askForID(ctx context.Context, s *kafkaSink) error {

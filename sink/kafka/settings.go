@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -63,10 +64,6 @@ func (s *kafkaSink) addSettings(ctx context.Context, topics map[string]*topicInf
 		if resource.ErrorCode != kerr.UnknownTopicOrPartition.Code { // a new topic can be unknown there
 			read.readAt = time.Now()
 		}
-		if read.compacted && !topics[name].compacted && !s.logged.Lately("compacted "+name, time.Now()) {
-			s.log.Warn().Stringer("sink", s).Str("topic", name).
-				Msg("topic_compacted: Kafka keeps only the last event of each aggregate; set cleanup.policy=delete")
-		}
 		topics[name].settings = read
 	}
 }
@@ -94,6 +91,11 @@ func (s *kafkaSink) parseSettings(topic string, configs []kmsg.DescribeConfigsRe
 		read.retention = 0
 	}
 	return read
+}
+
+// compactedTopic describes why the sink does not send to a compacted topic.
+func compactedTopic(name string) error {
+	return fmt.Errorf("topic %s is compacted, so Kafka keeps only each aggregate's last event: set cleanup.policy=delete, or accept that with ?compacted=true", name)
 }
 
 // timestamps is the option ?timestamp=.
