@@ -16,23 +16,13 @@ import (
 // probeInterval is the time between two probes of a database that does not accept events.
 const probeInterval = time.Second
 
-// keepingSource is a source that can also pass on messages that are not valid CloudEvents, so that
-// the inbox can keep them. The sources of all built-in brokers implement it.
-type keepingSource interface {
-	RunKeeping(ctx context.Context, store func(context.Context, []*cloudevent.Event) error) error
-}
-
 // Consume stores the messages of a broker until ctx is canceled, and then returns nil. A message
-// that is not a valid CloudEvent is kept as a dead letter, as described at [Inbox.Store]. Prefer
-// Consume to the lower-level source.Run(ctx, in.Store), which skips messages that it cannot parse.
+// that is not a valid CloudEvent is kept as a dead letter, as described at [Inbox.Store].
 //
 // Consume first waits until the database accepts events. A broker can count each start of a
 // consumer as a delivery, and drop a message after too many deliveries.
 func (i *Inbox) Consume(ctx context.Context, source sink.Source) error {
 	i.awaitDatabase(ctx) // if ctx has ended, the source only closes its connections
-	if s, ok := source.(keepingSource); ok {
-		return s.RunKeeping(ctx, i.Store)
-	}
 	return source.Run(ctx, i.Store)
 }
 

@@ -21,7 +21,8 @@ type Source interface {
 	//
 	// Run passes the events to store in batches, in order within each aggregate. It acknowledges a
 	// batch to the broker only after store has returned nil. If store fails, Run retries the same
-	// events before it passes any others.
+	// events before it passes any others. A message that is not a valid CloudEvent is passed as an
+	// event of the type "outbox.refused": see [cloudevent.Message.Refused].
 	Run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error) error
 	// String returns the address without credentials.
 	String() string

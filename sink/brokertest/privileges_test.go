@@ -165,8 +165,7 @@ func startRabbitMQWithUsers(t *testing.T) *Broker {
 	for _, host := range []string{"/", "least", "quorum"} {
 		permissions = append(permissions, object{"user": "guest", "vhost": host, "configure": ".*", "write": ".*", "read": ".*"})
 	}
-	const more = `rabbitmqctl set_permissions creator '^made$' '^made$' '^$'
-rabbitmqctl set_permissions copier '^billing\.refused$' '^amq\.default$' '^billing$'`
+	const more = `rabbitmqctl set_permissions creator '^made$' '^made$' '^$'`
 	for line := range strings.Lines(documentedUsers(t, "") + more) {
 		words := strings.Fields(strings.ReplaceAll(line, "'", ""))
 		users = append(users, object{"name": words[2], "password": "secret", "tags": ""})
@@ -190,13 +189,6 @@ func rabbitMQPrivileges(t *testing.T, b *Broker) {
 	operator := amqpChannelIn(t, b, "least")
 	declareBilling(t, operator, singleConsumer)
 	sendAndReceive(t, "amqp://sender"+at, "amqp://reader"+at+"&key=&exchange=missing")
-
-	must(t, publishConfirmed(operator, "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))
-	copier := receive(t, "amqp://copier"+at+"&key=")
-	awaitQueue(t, b, "least", "billing.refused", 1, 0)
-	copier.end()
-	_, err := operator.QueueDelete("billing.refused", false, false, false)
-	must(t, err)
 
 	creator := open(t, "amqp://creator"+at+"&exchange=made&create=exchange")
 	wantError(t, creator.Handle(t.Context(), newEvent("order")), "no queue gets")

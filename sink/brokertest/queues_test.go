@@ -9,8 +9,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/rabbitmq"
 )
@@ -46,68 +46,24 @@ func consumeWithoutAck(t *testing.T, b *Broker, host, queue string) (*amqp.Chann
 	return channel, deliveries
 }
 
-// forbiddenCopy gives a message that is not an event to a user who may only read. The queue drops
+// invalidMessage gives a message that is not an event to a user who may only read. The queue drops
 // each message at its first redelivery, so one reconnect would lose events.
-func forbiddenCopy(t *testing.T, b *Broker) {
+func invalidMessage(t *testing.T, b *Broker) {
 	operator := amqpChannelIn(t, b, "least")
 	declareBilling(t, operator, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
-	s := open(t, "amqp://"+b.server+"/least?pipeline=true")
-	for _, queueIsThere := range []bool{false, true} {
-		if queueIsThere {
-			_, err := operator.QueueDeclare("billing.refused", true, false, false, false, nil)
-			must(t, err)
-		}
-		const events = 600 // more than a batch
-		must(t, publishConfirmed(operator, "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))
-		must(t, cmp.Or(sendAll(t, s, numbered(events, 7, "order")...)...))
-		r := receive(t, "amqp://reader:secret@"+b.server+"/least?group=billing&key=")
-		r.await(t, events)
-		r.log.await(t, "refused_not_copied")
-		r.end()
-		if r.log.count("broker_away") > 0 {
-			t.Errorf("the inbox has logged %v, want no broker_away: a reconnect would lose events", r.log.lines)
-		}
-		if !strings.Contains(fmt.Sprint(r.log.lines), "ACCESS_REFUSED") {
-			t.Errorf("the inbox has logged %v, want ACCESS_REFUSED as the reason for the missing copy", r.log.lines)
-		}
-		awaitQueue(t, b, "least", "billing", 0, 0)
+	const events = 600 // more than a batch
+	must(t, publishConfirmed(operator, "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))
+	must(t, cmp.Or(sendAll(t, open(t, "amqp://"+b.server+"/least?pipeline=true"), numbered(events, 7, "order")...)...))
+	r := receive(t, "amqp://reader:secret@"+b.server+"/least?group=billing&key=")
+	r.await(t, 1+events)
+	r.end()
+	if kept := r.arrived[0]; kept.Type != event.RefusedType || !strings.Contains(string(kept.Data), "hello") {
+		t.Errorf("the store got %+v, want the invalid message: the broker deletes it", kept)
 	}
-}
-
-// copyWithCC sends a message that is not an event, and names the inbox's queue in its header CC.
-// The copy must not come back.
-func copyWithCC(t *testing.T, b *Broker) {
-	address := "amqp://" + b.server + "?exchange=&key=cc&group=cc"
-	r := receive(t, address)
-	awaitQueue(t, b, "", "cc", 0, 1)
-	must(t, publishConfirmed(amqpChannel(t, b), "", "nobody", amqp.Publishing{Headers: amqp.Table{"CC": []any{"cc"}}}))
-	r.log.await(t, "message_skipped")
-	for n := range 2 { // The second event is queued behind any copy that has come back.
-		sendUntilTaken(t, open(t, address), newEvent("order"))
-		r.await(t, n+1)
+	if r.log.count("broker_away") > 0 {
+		t.Errorf("the inbox has logged %v, want no broker_away: a reconnect would lose events", r.log.lines)
 	}
-	if n := r.log.count("message_skipped"); n != 1 {
-		t.Fatalf("the message has arrived %d times, want once: its copy must not follow the header CC", n)
-	}
-	awaitQueue(t, b, "", "cc.refused", 1, 0)
-}
-
-// During an alarm the broker does not read from a connection that has published. The inbox must
-// still acknowledge, which is what ends the alarm.
-func TestOutagesRabbitMQCopyDuringAlarm(t *testing.T) {
-	tier.In(t, tier.Outages, tier.Brokers)
-	t.Parallel()
-	b := startRabbitMQ(t)
-	s := open(t, b.Address+"&pipeline=true")
-	must(t, publishConfirmed(amqpChannel(t, b), "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))
-	const events = 1100 // more than the broker sends without an acknowledgement
-	must(t, cmp.Or(sendAll(t, s, numbered(events, 7, "order")...)...))
-	b.Fill(t)
-	r := receive(t, b.Address+"&group=outbox")
-	r.await(t, events)
-	if r.log.count("refused_not_copied") != 1 || r.log.count("broker_away") > 0 {
-		t.Errorf("the inbox has logged %v", r.log.lines)
-	}
+	awaitQueue(t, b, "least", "billing", 0, 0)
 }
 
 // forbiddenLookups turns passive declarations into active ones. The broker then wants the

@@ -254,8 +254,8 @@ var write = map[string]func(ctx context.Context, b *Broker, attributes map[strin
 	},
 }
 
-// TestSourceSkips mixes a message that is not an event with valid events. The log must give its
-// position. Events that the store did not accept are redelivered after a restart.
+// TestSourceSkips mixes a message that is not an event with valid events. The store must get it
+// too. Events that the store did not accept are redelivered after a restart.
 func TestSourceSkips(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race, tier.Brokers, tier.Kafka)
 	t.Parallel()
@@ -311,12 +311,12 @@ func TestSourceSkips(t *testing.T) {
 				return nil
 			})
 			pgtest.Eventually(t, func() error {
-				if n := len(maps.Collect(taken.Range)); n != 100 {
-					return fmt.Errorf("%d events arrived, want 100", n)
+				if n := len(maps.Collect(taken.Range)); n != 101 {
+					return fmt.Errorf("%d events arrived, want 100 and the refused message", n)
 				}
 				return nil
 			})
-			logs.await(t, "message_skipped") // In Kafka, the skipped message can arrive last.
+			logs.await(t, "message_skipped")
 			end()
 			t.Run("an inbox keeps refused messages", func(t *testing.T) { testKept(t, name, b) })
 		})

@@ -46,41 +46,32 @@ type Reader interface {
 
 // Batch collects the messages of one call of [Reader.Next], and parses them into events.
 type Batch struct {
-	events      []*cloudevent.Event
-	count, size int
-	headers     cloudevent.Headers
-	log         zerolog.Logger
-	keepRefused bool // see [Source.RunKeeping]
+	events  []*cloudevent.Event
+	size    int
+	headers cloudevent.Headers
+	log     zerolog.Logger
 }
 
 // AddMessage parses m and adds it to the batch. If m is not a valid CloudEvent, AddMessage logs its
-// position and returns the reason. The reader should continue, so that m does not block the
-// messages behind it.
+// position, adds it wrapped by [cloudevent.Message.Refused], and returns the reason. The reader
+// should continue, so that m does not block the messages behind it.
 func (b *Batch) AddMessage(m *cloudevent.Message) error {
-	b.count++
 	b.size += len(m.Body)
 	e, err := b.headers.ParseMessage(m)
-	if err == nil {
-		b.events = append(b.events, e)
-		return nil
-	}
-	line := b.log.Error().Str("message_at", m.Place).Str("error", strings.ReplaceAll(err.Error(), "\n", "; "))
-	if b.keepRefused {
+	if err != nil {
 		e = m.Refused(err)
-		b.events = append(b.events, e)
-		line.Str("kept_as", e.Type)
-	} else {
-		line.Str("hint", "Inbox.Consume keeps such messages as dead letters")
+		b.log.Error().Str("message_at", m.Place).Str("error", strings.ReplaceAll(err.Error(), "\n", "; ")).
+			Str("kept_as", e.Type).Msg("message_skipped")
 	}
-	line.Msg("message_skipped")
+	b.events = append(b.events, e)
 	return err
 }
 
 // Len returns the number of messages added, including invalid ones.
-func (b *Batch) Len() int { return b.count }
+func (b *Batch) Len() int { return len(b.events) }
 
 // Full reports whether the reader should stop adding messages.
-func (b *Batch) Full() bool { return b.count >= MaxBatch || b.size >= maxBatchBytes }
+func (b *Batch) Full() bool { return b.Len() >= MaxBatch || b.size >= maxBatchBytes }
 
 // Source is a [sink.Source] that gets its messages from a [Reader].
 type Source struct {
@@ -107,18 +98,8 @@ func (s *Source) String() string { return s.name }
 
 // Run receives events until ctx is canceled. If store fails, Run retries the same batch with
 // backoff, so that no later event can overtake it. A message that is not a valid CloudEvent is
-// logged and skipped.
+// passed to store too, as an event of the type "outbox.refused": see [cloudevent.Message.Refused].
 func (s *Source) Run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error) error {
-	return s.run(ctx, store, false)
-}
-
-// RunKeeping is like [Source.Run], but does not skip an invalid message. It passes the message to
-// store, wrapped by [cloudevent.Message.Refused].
-func (s *Source) RunKeeping(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error) error {
-	return s.run(ctx, store, true)
-}
-
-func (s *Source) run(ctx context.Context, store func(ctx context.Context, events []*cloudevent.Event) error, keepRefused bool) error {
 	// pendingRead delivers the result of a read that was still running when ctx ended.
 	var pendingRead chan error
 	defer func() { s.close(pendingRead) }()
@@ -133,7 +114,7 @@ func (s *Source) run(ctx context.Context, store func(ctx context.Context, events
 				err = s.reader.Connect(ctx)
 			}
 			if err == nil {
-				b = Batch{headers: s.headers, log: s.log, keepRefused: keepRefused}
+				b = Batch{headers: s.headers, log: s.log}
 				err = s.reader.Next(ctx, &b)
 			}
 			connected = err == nil
@@ -154,14 +135,12 @@ func (s *Source) run(ctx context.Context, store func(ctx context.Context, events
 		if ok := broker.retry(ctx, readUntilStopped); !ok {
 			return nil
 		}
-		if len(b.events) > 0 {
-			stored := database.retry(ctx, func() error { return store(ctx, b.events) })
-			if !stored {
-				return nil
-			}
-		}
-		if b.count == 0 {
+		if b.Len() == 0 {
 			continue
+		}
+		stored := database.retry(ctx, func() error { return store(ctx, b.events) })
+		if !stored {
+			return nil
 		}
 		if err := s.confirm(ctx); err != nil {
 			connected = false

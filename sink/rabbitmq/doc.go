@@ -27,11 +27,6 @@
 // argument x-single-active-consumer. Verification is impossible for a classic queue that has
 // additional arguments, or that the inbox's user may not configure.
 //
-// A message that is not a CloudEvent becomes a dead letter. The inbox also copies it to a queue
-// with the suffix ".refused", such as billing.refused. If copying fails, the inbox logs
-// refused_not_copied and continues. If your Go program calls the source's Run directly instead of
-// the inbox's Consume, no dead letter is stored, so a failed copy loses the message.
-//
 // # Quorum queues
 //
 // A quorum queue drops a message whose redeliveries exceed x-delivery-limit. Each restart of an
@@ -44,7 +39,7 @@
 //
 // # Further privileges
 //
-// The guide lists the [privileges] for ?create=, and for the optional copy of refused messages.
+// The guide lists the [privileges] for ?create=.
 //
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 // [a full queue]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#rabbitmq

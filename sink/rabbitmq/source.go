@@ -8,7 +8,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"
@@ -24,17 +23,14 @@ const bindInterval = 5 * time.Second
 // order. A quorum queue counts that as a delivery, and drops a message after too many. So the
 // reader keeps its connection open when anything else fails.
 type reader struct {
-	broker  *rabbitSink
-	queue   string
-	refused *refusedQueue
-	log     zerolog.Logger
-	logged  repeats.Log
+	broker *rabbitSink
+	queue  string
+	log    zerolog.Logger
 
 	conn     *connection
 	boundAt  time.Time // zero if the reader binds nothing
 	messages chan amqp.Delivery
-	lastTag  uint64          // the delivery tag of the last message read
-	skipped  []amqp.Delivery // the invalid messages of the last batch
+	lastTag  uint64 // the delivery tag of the last message read
 }
 
 func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error) {
@@ -42,7 +38,7 @@ func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{broker: server, queue: a.Group, refused: newRefusedQueue(a.Group+".refused", server), log: a.Log}
+	r := &reader{broker: server, queue: a.Group, log: a.Log}
 	server.prepare = r.prepare
 	return message.NewSource(a, "cloudEvents:", r), nil
 }
@@ -145,7 +141,6 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 			return fmt.Errorf("receive from %s: %w", r.broker.name, describeError(err))
 		}
 	}
-	r.skipped = nil
 	idle := time.NewTimer(message.IdleWait)
 	defer idle.Stop()
 	for !b.Full() {
@@ -168,37 +163,18 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 		if !open {
 			return fmt.Errorf("receive from %s: the connection was closed, or the queue %s was deleted", r.broker.name, r.queue)
 		}
-		if err := b.AddMessage(messageOf(&d, r.queue)); err != nil {
-			r.skipped = append(r.skipped, d)
-		}
+		_ = b.AddMessage(messageOf(&d, r.queue))
 		r.lastTag = d.DeliveryTag
 	}
 	return nil
 }
 
-// Confirm acknowledges all messages of the batch. It copies the invalid ones to the refusedQueue
-// only now, because a batch that was not stored is redelivered and would be copied twice. A failed
-// copy does not prevent the acknowledgement.
-func (r *reader) Confirm(ctx context.Context) error {
-	r.copySkipped(ctx)
+// Confirm acknowledges all messages of the batch.
+func (r *reader) Confirm(context.Context) error {
 	if err := r.conn.channel.Ack(r.lastTag, true); err != nil {
 		return fmt.Errorf("receive from %s: %w", r.broker.name, describeError(err))
 	}
 	return nil
 }
 
-func (r *reader) copySkipped(ctx context.Context) {
-	if len(r.skipped) == 0 {
-		return
-	}
-	err := r.refused.add(ctx, r.skipped)
-	if err != nil && !r.logged.Lately(r.refused.name, time.Now()) {
-		r.log.Warn().Str("queue", r.refused.name).Err(describeError(err)).
-			Msg("refused_not_copied: messages that are not events are acknowledged without a copy in the broker")
-	}
-}
-
-func (r *reader) Close() {
-	r.broker.Close()
-	r.refused.close()
-}
+func (r *reader) Close() { r.broker.Close() }
