@@ -120,6 +120,7 @@ func TestFaults(t *testing.T) {
 				t.Run("forbidden lookups", func(t *testing.T) { forbiddenLookups(t, b) })
 				t.Run("quorum queues by default", func(t *testing.T) { quorumByDefault(t, b) })
 				t.Run("a shared queue", func(t *testing.T) { sharedQueue(t, b) })
+				t.Run("another consumer", func(t *testing.T) { otherConsumer(t, b) })
 				t.Run("a dry run", func(t *testing.T) { rabbitMQDryRun(t, b) })
 			}
 			t.Run("renewed files", func(t *testing.T) { renewedFiles(t, name, b) })

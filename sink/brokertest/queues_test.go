@@ -113,37 +113,58 @@ func quorumByDefault(t *testing.T, b *Broker) {
 	}
 }
 
-// sharedQueue starts two replicas on existing queues. Every queue must work, and the log must warn
-// about a queue that delivers to both replicas.
+// sharedQueue starts two replicas on existing queues. Only one may get events, until it stops.
 func sharedQueue(t *testing.T, b *Broker) {
 	operator := amqpChannelIn(t, b, "least")
-	address := "amqp://" + b.server + "/least?group=billing"
-	s := open(t, address)
-	for _, args := range []amqp.Table{
-		nil,
-		{"x-queue-type": "quorum", "x-dead-letter-exchange": "dead"},
-		{amqp.SingleActiveConsumerArg: false},
-		singleConsumer,
+	s := open(t, "amqp://"+b.server+"/least?pipeline=true")
+	for _, c := range []struct {
+		user   string
+		args   amqp.Table
+		queued bool // whether the broker holds the second replica back
+	}{
+		{"inbox", nil, false},
+		{"reader", nil, false},
+		{"inbox", amqp.Table{amqp.SingleActiveConsumerArg: false}, false},
+		{"inbox", amqp.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "dead"}, false},
+		{"inbox", amqp.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "dead", amqp.SingleActiveConsumerArg: true}, false},
+		{"inbox", amqp.Table{"x-dead-letter-exchange": "dead", amqp.SingleActiveConsumerArg: true}, false},
+		{"inbox", singleConsumer, true},
 	} {
-		declareBilling(t, operator, args)
+		t.Log(c)
+		address := "amqp://" + c.user + ":secret@" + b.server + "/least?group=billing&key="
+		declareBilling(t, operator, c.args)
 		first := receive(t, address)
-		must(t, s.Handle(t.Context(), newEvent("order")))
-		first.await(t, 1)
+		awaitQueue(t, b, "least", "billing", 0, 1)
 		second := receive(t, address)
-		awaitQueue(t, b, "least", "billing", 0, 2)
-		shares := args[amqp.SingleActiveConsumerArg] != true
-		if shares {
-			second.log.await(t, "order_at_risk")
+		if c.queued {
+			awaitQueue(t, b, "least", "billing", 0, 2)
+		} else {
+			second.log.await(t, "broker_away")
 		}
+		must(t, cmp.Or(sendAll(t, s, numbered(20, 1, "order")...)...))
+		first.await(t, 20)
+		second.await(t, 0)
 		first.end()
 		must(t, s.Handle(t.Context(), newEvent("order")))
 		second.await(t, 1)
 		second.end()
-		if first.log.count("order_at_risk") > 0 {
-			t.Errorf("%v: the first replica has logged %v, want no order_at_risk: it started alone", args, first.log.lines)
-		}
-		if !shares && second.log.count("order_at_risk") > 0 {
-			t.Errorf("%v: the second replica has logged %v, want no order_at_risk: only one is active", args, second.log.lines)
+		if first.log.count("broker_away") > 0 || c.queued && second.log.count("broker_away") > 0 {
+			t.Errorf("%v: the replicas have logged %v and %v, want no needless broker_away", c, first.log.lines, second.log.lines)
 		}
 	}
+}
+
+// otherConsumer lets another program read the inbox's queue, first before and then after the inbox.
+func otherConsumer(t *testing.T, b *Broker) {
+	declareBilling(t, amqpChannelIn(t, b, "least"), nil)
+	other, _ := consumeWithoutAck(t, b, "least", "billing")
+	address := "amqp://" + b.server + "/least?group=billing"
+	r := receive(t, address)
+	r.log.await(t, "broker_away")
+	must(t, cmp.Or(sendAll(t, open(t, address), numbered(20, 1, "order")...)...))
+	must(t, other.Close())
+	r.await(t, 20)
+	r.checkOrder(t)
+	_, err := amqpChannelIn(t, b, "least").Consume("billing", "", false, false, false, false, nil)
+	wantError(t, err, "exclusive use")
 }

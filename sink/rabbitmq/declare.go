@@ -3,7 +3,6 @@ package rabbitmq
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -15,6 +14,12 @@ const catchAllQueue = "outbox"
 // singleConsumer returns the queue arguments that allow only one active consumer at a time, which
 // keeps messages in order.
 func singleConsumer() amqp.Table { return amqp.Table{amqp.SingleActiveConsumerArg: true} }
+
+// quorumArguments returns the arguments with which Outbox creates a quorum queue.
+func quorumArguments() amqp.Table {
+	// The value -1 (unlimited) would work only on RabbitMQ 4.
+	return amqp.Table{amqp.SingleActiveConsumerArg: true, "x-delivery-limit": int32(math.MaxInt32)}
+}
 
 // prepare checks or creates the exchange and the catch-all queue on a sink's new connection.
 func (c *connection) prepare() error {
@@ -62,10 +67,7 @@ func (c *connection) declareEventQueue(name string, classic amqp.Table) error {
 	if !hasCode(err, amqp.NotFound) {
 		return ignoreForbidden(err)
 	}
-	// The value -1 (unlimited) would work only on RabbitMQ 4.
-	quorum := amqp.Table{"x-delivery-limit": int32(math.MaxInt32)}
-	maps.Copy(quorum, singleConsumer())
-	err = c.declareQueue(name, quorum)
+	err = c.declareQueue(name, quorumArguments())
 	if hasCode(err, amqp.PreconditionFailed) {
 		return c.declareQueue(name, classic)
 	}

@@ -23,9 +23,9 @@
 // part that contains a placeholder becomes * as a whole, so app.{aggregate_type}-events reads
 // everything in app.*.
 //
-// An inbox logs order_at_risk if the queue already has a consumer and the inbox cannot verify the
-// argument x-single-active-consumer. Verification is impossible for a classic queue that has
-// additional arguments, or that the inbox's user may not configure.
+// Only one inbox reads a queue at a time. On a queue that an inbox has created, the broker chooses
+// it. On a queue with other arguments, or one that the user may not configure, an inbox waits while
+// there is another consumer. It logs broker_away, and tries again every 2 s.
 //
 // # Quorum queues
 //

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
-	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
@@ -25,7 +24,6 @@ const bindInterval = 5 * time.Second
 type reader struct {
 	broker *rabbitSink
 	queue  string
-	log    zerolog.Logger
 
 	conn     *connection
 	boundAt  time.Time // zero if the reader binds nothing
@@ -38,7 +36,7 @@ func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{broker: server, queue: a.Group, log: a.Log}
+	r := &reader{broker: server, queue: a.Group}
 	server.prepare = r.prepare
 	return message.NewSource(a, "cloudEvents:", r), nil
 }
@@ -59,21 +57,7 @@ func (r *reader) prepare(c *connection) error {
 	if err := r.declare(c); err != nil {
 		return err
 	}
-	if err := c.channel.Qos(2*message.MaxBatch, 0, false); err != nil {
-		return err
-	}
-
-	// A classic catch-all queue that a sink has created has no single active consumer, so it must
-	// be read exclusively. Declaring the queue without arguments succeeds only in that case.
-	exclusive := false
-	if r.queue == catchAllQueue {
-		err := c.declareQueue(r.queue, nil)
-		exclusive = err == nil
-	}
-	deliveries, err := c.channel.Consume(r.queue, "", false, exclusive, false, false, nil)
-	if exclusive && hasCode(err, amqp.AccessRefused) {
-		return fmt.Errorf("this replica stands by until it can read the queue alone: %w", describeError(err))
-	}
+	deliveries, err := r.consumeAlone(c)
 	if err != nil {
 		return err
 	}
@@ -87,7 +71,6 @@ func (r *reader) prepare(c *connection) error {
 		}
 	}()
 	r.messages = messages
-	r.warnOfSharing(c)
 	return nil
 }
 
@@ -116,22 +99,49 @@ func (r *reader) bind(c *connection) error {
 	return err
 }
 
-// warnOfSharing logs a warning if the queue may have another active consumer, which would break the
-// order of events.
+// consumeAlone starts to consume, or returns an error while the reader would share the queue's
+// messages with another consumer, which would break their order.
 //
-// The consumer count of a classic queue includes inactive consumers, while that of a quorum queue
-// does not. AMQP cannot read a queue's arguments, so the only test for a single active consumer is
-// to declare the queue with exactly that argument.
-func (r *reader) warnOfSharing(c *connection) {
+// AMQP cannot read a queue's arguments, so the only test for a single active consumer is to declare
+// the queue with all of them. On any other queue, the reader asks to be the exclusive consumer. A
+// quorum queue ignores that, so the reader also counts the consumers before and after it joins.
+func (r *reader) consumeAlone(c *connection) (<-chan amqp.Delivery, error) {
+	for _, args := range []amqp.Table{singleConsumer(), quorumArguments()} {
+		if err := c.declareQueue(r.queue, args); err == nil {
+			return r.consume(c, false)
+		}
+	}
+	if err := r.checkConsumers(c, 0); err != nil {
+		return nil, err
+	}
+	deliveries, err := r.consume(c, true)
+	if hasCode(err, amqp.AccessRefused) { // as by a classic queue with a single active consumer
+		c.channel, err = openChannel(c.conn)
+		if err != nil {
+			return nil, err
+		}
+		deliveries, err = r.consume(c, false)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return deliveries, r.checkConsumers(c, 1)
+}
+
+func (r *reader) consume(c *connection, exclusive bool) (<-chan amqp.Delivery, error) {
+	if err := c.channel.Qos(2*message.MaxBatch, 0, false); err != nil {
+		return nil, err
+	}
+	return c.channel.Consume(r.queue, "", false, exclusive, false, false, nil)
+}
+
+// checkConsumers returns an error if the queue has more consumers than the reader's own.
+func (r *reader) checkConsumers(c *connection, own int) error {
 	queue, err := c.findQueue(r.queue)
-	if err != nil || queue.Consumers < 2 {
-		return
+	if queue.Consumers > own {
+		return fmt.Errorf("the queue %s has another consumer: to keep events in order, this inbox stands by until that one stops", r.queue)
 	}
-	if err := c.declareQueue(r.queue, singleConsumer()); err == nil {
-		return
-	}
-	r.log.Warn().Str("queue", r.queue).Int("consumers", queue.Consumers).
-		Msg("order_at_risk: several consumers keep the order only if the queue has x-single-active-consumer, which the inbox could not confirm")
+	return ignoreForbidden(err)
 }
 
 // Next adds the prefetched messages to b. It blocks only while b is empty.
