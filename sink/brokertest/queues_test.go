@@ -139,7 +139,7 @@ func sharedQueue(t *testing.T, b *Broker) {
 		if c.queued {
 			awaitQueue(t, b, "least", "billing", 0, 2)
 		} else {
-			second.log.await(t, "broker_away")
+			second.log.await(t, "queue_in_use")
 		}
 		must(t, cmp.Or(sendAll(t, s, numbered(20, 1, "order")...)...))
 		first.await(t, 20)
@@ -148,8 +148,8 @@ func sharedQueue(t *testing.T, b *Broker) {
 		must(t, s.Handle(t.Context(), newEvent("order")))
 		second.await(t, 1)
 		second.end()
-		if first.log.count("broker_away") > 0 || c.queued && second.log.count("broker_away") > 0 {
-			t.Errorf("%v: the replicas have logged %v and %v, want no needless broker_away", c, first.log.lines, second.log.lines)
+		if first.log.count("broker_away") > 0 || second.log.count("broker_away") > 0 {
+			t.Errorf("%v: the replicas have logged %v and %v, want no broker_away: a standby is no outage", c, first.log.lines, second.log.lines)
 		}
 	}
 }
@@ -160,7 +160,7 @@ func otherConsumer(t *testing.T, b *Broker) {
 	other, _ := consumeWithoutAck(t, b, "least", "billing")
 	address := "amqp://" + b.server + "/least?group=billing"
 	r := receive(t, address)
-	r.log.await(t, "broker_away")
+	r.log.await(t, "queue_in_use")
 	must(t, cmp.Or(sendAll(t, open(t, address), numbered(20, 1, "order")...)...))
 	must(t, other.Close())
 	r.await(t, 20)

@@ -101,7 +101,7 @@ func catchAllQueue(t *testing.T, b *Broker) {
 	sendUntilTaken(t, s, newEvent("order"))
 	first = receive(t, address)
 	first.await(t, 1)
-	receive(t, address).log.await(t, "broker_away")
+	receive(t, address).log.await(t, "queue_in_use")
 	sendUntilTaken(t, s, numbered(20, 1, "order")...)
 	first.await(t, 21)
 }

@@ -25,7 +25,7 @@
 //
 // Only one inbox reads a queue at a time. On a queue that an inbox has created, the broker chooses
 // it. On a queue with other arguments, or one that the user may not configure, an inbox waits while
-// there is another consumer. It logs broker_away, and tries again every 2 s.
+// there is another consumer. It logs queue_in_use, and looks again every 2 s.
 //
 // # Quorum queues
 //

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
@@ -24,11 +25,12 @@ const bindInterval = 5 * time.Second
 type reader struct {
 	broker *rabbitSink
 	queue  string
+	log    zerolog.Logger
 
 	conn     *connection
-	boundAt  time.Time // zero if the reader binds nothing
-	messages chan amqp.Delivery
-	lastTag  uint64 // the delivery tag of the last message read
+	boundAt  time.Time          // zero if the reader binds nothing
+	messages chan amqp.Delivery // nil while the reader stands by
+	lastTag  uint64             // the delivery tag of the last message read
 }
 
 func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error) {
@@ -36,7 +38,7 @@ func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{broker: server, queue: a.Group}
+	r := &reader{broker: server, queue: a.Group, log: a.Log}
 	server.prepare = r.prepare
 	return message.NewSource(a, "cloudEvents:", r), nil
 }
@@ -52,12 +54,57 @@ func (r *reader) Connect(context.Context) error {
 	return nil
 }
 
-// prepare creates the queue if it is missing, binds it, and starts to consume.
+// prepare creates the queue if it is missing, binds it, and starts to consume or stands by.
 func (r *reader) prepare(c *connection) error {
 	if err := r.declare(c); err != nil {
 		return err
 	}
-	deliveries, err := r.consumeAlone(c)
+	// AMQP cannot read a queue's arguments, so the only test for a single active consumer is to
+	// declare the queue with all of them.
+	for _, args := range []amqp.Table{singleConsumer(), quorumArguments()} {
+		if err := c.declareQueue(r.queue, args); err == nil {
+			return r.consume(c, false)
+		}
+	}
+	r.messages = nil
+	err := r.consumeAlone(c)
+	if err == nil && r.messages == nil {
+		r.log.Warn().Str("queue", r.queue).Msg("queue_in_use: the inbox stands by until the queue's other consumer stops")
+	}
+	return err
+}
+
+// consumeAlone starts to consume unless the queue has another consumer, because sharing the
+// messages would break their order. It asks to be the exclusive consumer. A quorum queue ignores
+// that, so it also counts the consumers before and after it joins them.
+func (r *reader) consumeAlone(c *connection) error {
+	queue, err := c.findQueue(r.queue)
+	if queue.Consumers > 0 || ignoreForbidden(err) != nil {
+		return err
+	}
+	err = r.consume(c, true)
+	if hasCode(err, amqp.AccessRefused) { // as by a classic queue with a single active consumer
+		c.channel, err = openChannel(c.conn)
+		if err != nil {
+			return err
+		}
+		err = r.consume(c, false)
+	}
+	if err != nil {
+		return err
+	}
+	queue, err = c.findQueue(r.queue)
+	if queue.Consumers > 1 {
+		return fmt.Errorf("another consumer has joined the queue %s at the same moment", r.queue)
+	}
+	return ignoreForbidden(err)
+}
+
+func (r *reader) consume(c *connection, exclusive bool) error {
+	if err := c.channel.Qos(2*message.MaxBatch, 0, false); err != nil {
+		return err
+	}
+	deliveries, err := c.channel.Consume(r.queue, "", false, exclusive, false, false, nil)
 	if err != nil {
 		return err
 	}
@@ -99,55 +146,15 @@ func (r *reader) bind(c *connection) error {
 	return err
 }
 
-// consumeAlone starts to consume, or returns an error while the reader would share the queue's
-// messages with another consumer, which would break their order.
-//
-// AMQP cannot read a queue's arguments, so the only test for a single active consumer is to declare
-// the queue with all of them. On any other queue, the reader asks to be the exclusive consumer. A
-// quorum queue ignores that, so the reader also counts the consumers before and after it joins.
-func (r *reader) consumeAlone(c *connection) (<-chan amqp.Delivery, error) {
-	for _, args := range []amqp.Table{singleConsumer(), quorumArguments()} {
-		if err := c.declareQueue(r.queue, args); err == nil {
-			return r.consume(c, false)
-		}
-	}
-	if err := r.checkConsumers(c, 0); err != nil {
-		return nil, err
-	}
-	deliveries, err := r.consume(c, true)
-	if hasCode(err, amqp.AccessRefused) { // as by a classic queue with a single active consumer
-		c.channel, err = openChannel(c.conn)
-		if err != nil {
-			return nil, err
-		}
-		deliveries, err = r.consume(c, false)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return deliveries, r.checkConsumers(c, 1)
-}
-
-func (r *reader) consume(c *connection, exclusive bool) (<-chan amqp.Delivery, error) {
-	if err := c.channel.Qos(2*message.MaxBatch, 0, false); err != nil {
-		return nil, err
-	}
-	return c.channel.Consume(r.queue, "", false, exclusive, false, false, nil)
-}
-
-// checkConsumers returns an error if the queue has more consumers than the reader's own.
-func (r *reader) checkConsumers(c *connection, own int) error {
-	queue, err := c.findQueue(r.queue)
-	if queue.Consumers > own {
-		return fmt.Errorf("the queue %s has another consumer: to keep events in order, this inbox stands by until that one stops", r.queue)
-	}
-	return ignoreForbidden(err)
-}
-
 // Next adds the prefetched messages to b. It blocks only while b is empty.
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	if !r.boundAt.IsZero() && time.Since(r.boundAt) > bindInterval {
 		if err := r.bind(r.conn); err != nil {
+			return fmt.Errorf("receive from %s: %w", r.broker.name, describeError(err))
+		}
+	}
+	if r.messages == nil {
+		if err := r.consumeAlone(r.conn); err != nil {
 			return fmt.Errorf("receive from %s: %w", r.broker.name, describeError(err))
 		}
 	}
