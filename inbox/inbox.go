@@ -54,9 +54,9 @@ type Config struct {
 	// While a file is missing or invalid, its last valid content stays in use.
 	SecretFiles []string
 
-	// CallersAuthenticated declares that your program lets only trusted senders reach the inbox, for
-	// example through its own login or mutual TLS. The inbox then needs no secret. If it has one, it
-	// still requires a signature.
+	// CallersAuthenticated declares that your program lets only trusted senders reach the inbox,
+	// for example through its own login or mutual TLS. The inbox then needs no secret. If it has
+	// one, it still requires a signature.
 	CallersAuthenticated bool
 
 	// MaxBytes is the maximum size of a request body. A larger request is rejected with 413.

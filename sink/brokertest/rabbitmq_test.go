@@ -80,8 +80,8 @@ func fullQueue(t *testing.T, b *Broker) {
 	sendUntilTaken(t, s, newEvent("order"))
 }
 
-// catchAllQueue receives from the queue that ?create=catch-all declares, whether the sink or the source
-// created it.
+// catchAllQueue receives from the queue that ?create=catch-all declares, whether the sink or the
+// source created it.
 func catchAllQueue(t *testing.T, b *Broker) {
 	channel := amqpChannel(t, b)
 	address := b.Address + "&group=outbox"
