@@ -216,9 +216,13 @@ func TestWrongOptions(t *testing.T) {
 		"redis://h/zero":                         "the number of the database",
 		"rediss://h/0?ca-file=/none":             "ca-file: open /none",
 		"redis://h?sentinel-password-file=/none": "needs the option primary",
+		"redis://h?primary=a&replicas=":          `"" is not a whole number`,
 		"kafka://h?sasl=oauthbearer":             "is not one of plain",
 		"amqps://h?sasl=external":                "needs the options cert-file",
-		"amqp://h?exchange=&create=true":         "takes no bindings",
+		"amqp://h?exchange=&create=catch-all":    "takes no bindings",
+		"amqp://h?create=true":                   "use ?create=exchange",
+		"amqp://h?create=YES":                    "or ?create=catch-all",
+		"amqp://h?create=queue":                  "or ?create=catch-all",
 		"mqtt://h":                               "kafka://, kafkas://, nats://, tls://, amqp://, amqps://, redis://, rediss://",
 	} {
 		_, err := sink.Parse(address, sink.Options{Source: "/outbox/test", Schemes: schemes})
@@ -228,26 +232,47 @@ func TestWrongOptions(t *testing.T) {
 	}
 }
 
-func TestRiskyAddressesWarn(t *testing.T) {
+// Each broker refuses these addresses before it connects, both to send and to receive.
+func TestAmbiguousAddresses(t *testing.T) {
+	t.Parallel()
+	nobody := fmt.Sprint("://ann@127.0.0.1:", freePort(t), "?group=billing&")
+	for _, scheme := range schemes {
+		for options, want := range map[string]string{
+			"password-file=" + os.DevNull:     "password-file: the file is empty",
+			"format=binary&format=structured": "the option format more than once",
+		} {
+			address := scheme.Names[0] + nobody + options
+			_, err := sink.Parse(address, sink.Options{Schemes: schemes})
+			wantError(t, err, want)
+			_, err = openSource(address, zerolog.Nop())
+			wantError(t, err, want)
+		}
+	}
+}
+
+// An address that can lose events, or their order, must declare that.
+func TestRiskyAddresses(t *testing.T) {
 	t.Parallel()
 	nobody := fmt.Sprint("127.0.0.1:", freePort(t))
-	for address, want := range map[string]string{
-		"kafka://%s/ev.{type}":            "order_not_kept",
-		"redis://%s?stream=ev.{type}":     "order_not_kept",
-		"redis://%s?primary=a":            "replicas_not_awaited",
-		"amqp://%s?create=true":           "catch_all_queue",
-		"kafka://%s/ev.{aggregate_type}":  "",
-		"redis://%s?primary=a&replicas=1": "",
-		"amqp://%s?create=exchange":       "",
+	for address, declaration := range map[string]string{
+		"kafka://%s/ev.{type}":                  "ordered=false",
+		"kafka://%s/{aggregate_type}-%%7Btype}": "ordered=false",
+		"redis://%s?stream=ev.{type}":           "ordered=false",
+		"amqp://%s?exchange=&key=ev.{type}":     "ordered=false",
+		"redis://%s?primary=a":                  "replicas=0",
+		"rediss://%s/1?primary=a&group=b":       "replicas=1",
+		"amqp://%s?exchange=":                   "ordered=false",
 	} {
-		if _, logs := openWith(t, fmt.Sprintf(address, nobody), schemes...); (logs.count(want) > 0) != (want != "") {
-			t.Errorf("%s: %v", address, logs.lines)
-		}
+		address = fmt.Sprintf(address, nobody)
+		_, err := sink.Parse(address, sink.Options{Schemes: schemes})
+		wantError(t, err, "?"+declaration)
+		openUnchecked(t, withOption(address, declaration))
 	}
-	for group, want := range map[string]int{"": 1, "billing": 0} {
-		var logs recordedLog
-		if _, err := openSource("redis://"+nobody+"?group="+group, zerolog.New(&logs)); err != nil || logs.count("default_group") != want {
-			t.Errorf("group %q: %v, %v", group, logs.lines, err)
-		}
+	for _, address := range []string{"kafka://%s/ev.{type}", "redis://%s?stream=ev.{type}"} {
+		_, err := openSource(fmt.Sprintf(address, nobody), zerolog.Nop())
+		wantError(t, err, "?ordered=false")
 	}
+	// One queue or stream can hold all the types.
+	openUnchecked(t, "amqp://"+nobody+"?key={type}")
+	openUnchecked(t, "nats://"+nobody+"/ev.{type}")
 }

@@ -74,6 +74,15 @@ func wantError(t *testing.T, err error, text string) {
 	}
 }
 
+// wantWaiting expects an error that makes the events in scope wait, without using attempts.
+func wantWaiting(t *testing.T, err error, scope dispatch.Scope, text string) {
+	t.Helper()
+	wantError(t, err, text)
+	if got := dispatch.ScopeOf(err); got != scope {
+		t.Errorf("%v has the scope %v, want %v", err, got, scope)
+	}
+}
+
 // openWith returns the unchecked sink of an address, and its log.
 func openWith(t *testing.T, address string, schemes ...sink.Scheme) (sink.Sink, *recordedLog) {
 	t.Helper()
@@ -103,7 +112,7 @@ func receive(t *testing.T, address string) *receiver {
 func receiveWith(t *testing.T, address string, schemes ...sink.Scheme) *receiver {
 	t.Helper()
 	r := &receiver{ids: make(map[string]bool)}
-	source, err := sink.ParseSource(address, sink.SourceOptions{Database: "test", Log: zerolog.New(&r.log), Schemes: schemes})
+	source, err := sink.ParseSource(withGroup(address), sink.SourceOptions{Log: zerolog.New(&r.log), Schemes: schemes})
 	must(t, err)
 	ctx, stop := contextOf(t)
 	ended := make(chan error, 1)

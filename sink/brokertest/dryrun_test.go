@@ -132,7 +132,7 @@ func rabbitMQDryRun(t *testing.T, b *Broker) {
 	at := "amqp://" + b.server + "/least"
 	wantReady(t, at, bound, publish)
 	wantReady(t, at+"?create=exchange", bound, publish)
-	wantReady(t, at+"?exchange=new&create=true", "may create the exchange new", "create and bind the queue outbox", publish)
+	wantReady(t, at+"?exchange=new&create=catch-all", "may create the exchange new", "create and bind the queue outbox", publish)
 	wantNotReady(t, at+"?exchange=new", "no exchange 'new'")
 	wantNotReady(t, at+"?exchange=&key=outbox", "no queue is called outbox")
 	wantNotReady(t, at+"?exchange=amq.new&create=exchange", "reserves names")
@@ -142,7 +142,7 @@ func rabbitMQDryRun(t *testing.T, b *Broker) {
 
 	declareBilling(t, amqpChannelIn(t, b, "least"), nil)
 	wantReady(t, at+"?exchange=&key=billing", publish)
-	wantReady(t, at+"?exchange=&key={type}", "the queues * exist", publish)
+	wantReady(t, at+"?exchange=&key={type}&ordered=false", "the queues * exist", publish)
 	wantReady(t, at+"?key=", bound, publish)
 	awaitQueue(t, b, "least", "billing", 0, 0)
 }
@@ -154,6 +154,8 @@ func TestRedisDryRun(t *testing.T) {
 	sender := "redis://sender:secret@" + b.server
 	wantReady(t, b.Address+"?stream=events")
 	wantReady(t, b.Address, "each key outbox.event.*")
+	wantReady(t, sender+"?stream=outbox.event.all", "the key outbox.event.all is a stream")
+	addRedisUsers(t, b, "-info")
 	wantReady(t, sender+"?stream=outbox.event.all", "the key outbox.event.all is a stream", "maxmemory-policy")
 	wantNotReady(t, sender+"?stream=other", "may not write to the stream other")
 	wantNotReady(t, sender+"?replicas=1", "'wait' command")
@@ -165,7 +167,7 @@ func TestRedisDryRun(t *testing.T) {
 	}
 	must(t, openUnchecked(t, b.Address+"?stream=").Handle(t.Context(), newEvent("order"))) // as in earlier releases
 
-	addRedisUsers(t, b, "+select +type +info")
+	addRedisUsers(t, b, "+select +type")
 	wantReady(t, sender+"/1?stream=outbox.event.all")
 
 	awaitAnswer(t, b, "OK", "set", "text", "a")

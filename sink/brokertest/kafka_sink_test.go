@@ -265,7 +265,7 @@ func sinkTopicsByType(t *testing.T, c cluster, name string) {
 			e.Type = fmt.Sprint(i % 2)
 		}
 		events[2*refused].OccurredAt = time.Now().Add(2 * time.Hour)
-		sendAsWorker(t, open(t, c.url(prefix+"{type}")), events)
+		sendAsWorker(t, open(t, c.url(prefix+"{type}?ordered=false")), events)
 		checkArrived(t, c.read(t, prefix+"0"), refused)
 	}
 }
@@ -295,18 +295,7 @@ func sinkTopicsBeingCreated(t *testing.T, c cluster, name string) {
 	checkArrived(t, c.read(t, name), len(events))
 }
 
-func sinkCompactedTopic(t *testing.T, c cluster, name string) {
-	for i, policy := range []string{"delete", "compact", "delete,compact"} {
-		topic := fmt.Sprint(name, i)
-		c.createTopic(t, topic, 1, "cleanup.policy="+policy)
-		s, logs := openWith(t, c.url(topic), kafka.Scheme)
-		sendUntilTaken(t, s, newEvent("order"))
-		sendUntilTaken(t, s, newEvent("order"))
-		if logs.count("topic_compacted") != min(i, 1) {
-			t.Errorf("%s: %v", policy, logs.warnings(time.Time{}))
-		}
-	}
-}
+func sinkCompactedTopic(t *testing.T, c cluster, name string) { compactedTopics(t, c.Address(), name) }
 
 // Kafka validates each batch, and a consumer gets the timestamps back, also if they are unordered.
 func sinkCodecs(t *testing.T, c cluster, name string) {

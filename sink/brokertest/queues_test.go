@@ -9,8 +9,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/rabbitmq"
 )
@@ -46,68 +46,24 @@ func consumeWithoutAck(t *testing.T, b *Broker, host, queue string) (*amqp.Chann
 	return channel, deliveries
 }
 
-// forbiddenCopy gives a message that is not an event to a user who may only read. The queue drops
+// invalidMessage gives a message that is not an event to a user who may only read. The queue drops
 // each message at its first redelivery, so one reconnect would lose events.
-func forbiddenCopy(t *testing.T, b *Broker) {
+func invalidMessage(t *testing.T, b *Broker) {
 	operator := amqpChannelIn(t, b, "least")
 	declareBilling(t, operator, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
-	s := open(t, "amqp://"+b.server+"/least?pipeline=true")
-	for _, queueIsThere := range []bool{false, true} {
-		if queueIsThere {
-			_, err := operator.QueueDeclare("billing.refused", true, false, false, false, nil)
-			must(t, err)
-		}
-		const events = 600 // more than a batch
-		must(t, publishConfirmed(operator, "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))
-		must(t, cmp.Or(sendAll(t, s, numbered(events, 7, "order")...)...))
-		r := receive(t, "amqp://reader:secret@"+b.server+"/least?group=billing&key=")
-		r.await(t, events)
-		r.log.await(t, "refused_not_copied")
-		r.end()
-		if r.log.count("broker_away") > 0 {
-			t.Errorf("the inbox has logged %v, want no broker_away: a reconnect would lose events", r.log.lines)
-		}
-		if !strings.Contains(fmt.Sprint(r.log.lines), "ACCESS_REFUSED") {
-			t.Errorf("the inbox has logged %v, want ACCESS_REFUSED as the reason for the missing copy", r.log.lines)
-		}
-		awaitQueue(t, b, "least", "billing", 0, 0)
+	const events = 600 // more than a batch
+	must(t, publishConfirmed(operator, "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))
+	must(t, cmp.Or(sendAll(t, open(t, "amqp://"+b.server+"/least?pipeline=true"), numbered(events, 7, "order")...)...))
+	r := receive(t, "amqp://reader:secret@"+b.server+"/least?group=billing&key=")
+	r.await(t, 1+events)
+	r.end()
+	if kept := r.arrived[0]; kept.Type != event.RefusedType || !strings.Contains(string(kept.Data), "hello") {
+		t.Errorf("the store got %+v, want the invalid message: the broker deletes it", kept)
 	}
-}
-
-// copyWithCC sends a message that is not an event, and names the inbox's queue in its header CC.
-// The copy must not come back.
-func copyWithCC(t *testing.T, b *Broker) {
-	address := "amqp://" + b.server + "?exchange=&key=cc&group=cc"
-	r := receive(t, address)
-	awaitQueue(t, b, "", "cc", 0, 1)
-	must(t, publishConfirmed(amqpChannel(t, b), "", "nobody", amqp.Publishing{Headers: amqp.Table{"CC": []any{"cc"}}}))
-	r.log.await(t, "message_skipped")
-	for n := range 2 { // The second event is queued behind any copy that has come back.
-		sendUntilTaken(t, open(t, address), newEvent("order"))
-		r.await(t, n+1)
+	if r.log.count("broker_away") > 0 {
+		t.Errorf("the inbox has logged %v, want no broker_away: a reconnect would lose events", r.log.lines)
 	}
-	if n := r.log.count("message_skipped"); n != 1 {
-		t.Fatalf("the message has arrived %d times, want once: its copy must not follow the header CC", n)
-	}
-	awaitQueue(t, b, "", "cc.refused", 1, 0)
-}
-
-// During an alarm the broker does not read from a connection that has published. The inbox must
-// still acknowledge, which is what ends the alarm.
-func TestOutagesRabbitMQCopyDuringAlarm(t *testing.T) {
-	tier.In(t, tier.Outages, tier.Brokers)
-	t.Parallel()
-	b := startRabbitMQ(t)
-	s := open(t, b.Address+"&pipeline=true")
-	must(t, publishConfirmed(amqpChannel(t, b), "outbox", "a.b", amqp.Publishing{Body: []byte("hello")}))
-	const events = 1100 // more than the broker sends without an acknowledgement
-	must(t, cmp.Or(sendAll(t, s, numbered(events, 7, "order")...)...))
-	b.Fill(t)
-	r := receive(t, b.Address+"&group=outbox")
-	r.await(t, events)
-	if r.log.count("refused_not_copied") != 1 || r.log.count("broker_away") > 0 {
-		t.Errorf("the inbox has logged %v", r.log.lines)
-	}
+	awaitQueue(t, b, "least", "billing", 0, 0)
 }
 
 // forbiddenLookups turns passive declarations into active ones. The broker then wants the
@@ -135,7 +91,7 @@ func quorumByDefault(t *testing.T, b *Broker) {
 		t.Skip("this RabbitMQ has no default type of queues")
 	}
 	must(t, err)
-	for queue, options := range map[string]string{"outbox": "create=true", "billing": "create=exchange&exchange=own"} {
+	for queue, options := range map[string]string{"outbox": "create=catch-all", "billing": "create=exchange&exchange=own"} {
 		address := "amqp://" + b.server + "/quorum?pipeline=true&group=" + queue + "&" + options
 		s := open(t, address)
 		inbox := receive(t, address)
@@ -157,37 +113,58 @@ func quorumByDefault(t *testing.T, b *Broker) {
 	}
 }
 
-// sharedQueue starts two replicas on existing queues. Every queue must work, and the log must warn
-// about a queue that delivers to both replicas.
+// sharedQueue starts two replicas on existing queues. Only one may get events, until it stops.
 func sharedQueue(t *testing.T, b *Broker) {
 	operator := amqpChannelIn(t, b, "least")
-	address := "amqp://" + b.server + "/least?group=billing"
-	s := open(t, address)
-	for _, args := range []amqp.Table{
-		nil,
-		{"x-queue-type": "quorum", "x-dead-letter-exchange": "dead"},
-		{amqp.SingleActiveConsumerArg: false},
-		singleConsumer,
+	s := open(t, "amqp://"+b.server+"/least?pipeline=true")
+	for _, c := range []struct {
+		user   string
+		args   amqp.Table
+		queued bool // whether the broker holds the second replica back
+	}{
+		{"inbox", nil, false},
+		{"reader", nil, false},
+		{"inbox", amqp.Table{amqp.SingleActiveConsumerArg: false}, false},
+		{"inbox", amqp.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "dead"}, false},
+		{"inbox", amqp.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "dead", amqp.SingleActiveConsumerArg: true}, false},
+		{"inbox", amqp.Table{"x-dead-letter-exchange": "dead", amqp.SingleActiveConsumerArg: true}, false},
+		{"inbox", singleConsumer, true},
 	} {
-		declareBilling(t, operator, args)
+		t.Log(c)
+		address := "amqp://" + c.user + ":secret@" + b.server + "/least?group=billing&key="
+		declareBilling(t, operator, c.args)
 		first := receive(t, address)
-		must(t, s.Handle(t.Context(), newEvent("order")))
-		first.await(t, 1)
+		awaitQueue(t, b, "least", "billing", 0, 1)
 		second := receive(t, address)
-		awaitQueue(t, b, "least", "billing", 0, 2)
-		shares := args[amqp.SingleActiveConsumerArg] != true
-		if shares {
-			second.log.await(t, "order_at_risk")
+		if c.queued {
+			awaitQueue(t, b, "least", "billing", 0, 2)
+		} else {
+			second.log.await(t, "queue_in_use")
 		}
+		must(t, cmp.Or(sendAll(t, s, numbered(20, 1, "order")...)...))
+		first.await(t, 20)
+		second.await(t, 0)
 		first.end()
 		must(t, s.Handle(t.Context(), newEvent("order")))
 		second.await(t, 1)
 		second.end()
-		if first.log.count("order_at_risk") > 0 {
-			t.Errorf("%v: the first replica has logged %v, want no order_at_risk: it started alone", args, first.log.lines)
-		}
-		if !shares && second.log.count("order_at_risk") > 0 {
-			t.Errorf("%v: the second replica has logged %v, want no order_at_risk: only one is active", args, second.log.lines)
+		if first.log.count("broker_away") > 0 || second.log.count("broker_away") > 0 {
+			t.Errorf("%v: the replicas have logged %v and %v, want no broker_away: a standby is no outage", c, first.log.lines, second.log.lines)
 		}
 	}
+}
+
+// otherConsumer lets another program read the inbox's queue, first before and then after the inbox.
+func otherConsumer(t *testing.T, b *Broker) {
+	declareBilling(t, amqpChannelIn(t, b, "least"), nil)
+	other, _ := consumeWithoutAck(t, b, "least", "billing")
+	address := "amqp://" + b.server + "/least?group=billing"
+	r := receive(t, address)
+	r.log.await(t, "queue_in_use")
+	must(t, cmp.Or(sendAll(t, open(t, address), numbered(20, 1, "order")...)...))
+	must(t, other.Close())
+	r.await(t, 20)
+	r.checkOrder(t)
+	_, err := amqpChannelIn(t, b, "least").Consume("billing", "", false, false, false, false, nil)
+	wantError(t, err, "exclusive use")
 }

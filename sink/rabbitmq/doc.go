@@ -23,14 +23,9 @@
 // part that contains a placeholder becomes * as a whole, so app.{aggregate_type}-events reads
 // everything in app.*.
 //
-// An inbox logs order_at_risk if the queue already has a consumer and the inbox cannot verify the
-// argument x-single-active-consumer. Verification is impossible for a classic queue that has
-// additional arguments, or that the inbox's user may not configure.
-//
-// A message that is not a CloudEvent becomes a dead letter. The inbox also copies it to a queue
-// with the suffix ".refused", such as billing.refused. If copying fails, the inbox logs
-// refused_not_copied and continues. If your Go program calls the source's Run directly instead of
-// the inbox's Consume, no dead letter is stored, so a failed copy loses the message.
+// Only one inbox reads a queue at a time. On a queue that an inbox has created, the broker chooses
+// it. On a queue with other arguments, or one that the user may not configure, an inbox waits while
+// there is another consumer. It logs queue_in_use, and looks again every 2 s.
 //
 // # Quorum queues
 //
@@ -38,13 +33,14 @@
 // inbox can count as a redelivery. To avoid using up the limit during a database outage, the inbox
 // starts reading only when its database accepts events.
 //
-// If the virtual host creates quorum queues by default, the sink (with ?create=true) and the inbox
-// declare their queues with x-single-active-consumer and an x-delivery-limit of 2147483647. They
-// never change an existing queue. The guide has the steps to [change the arguments of a queue].
+// If the virtual host creates quorum queues by default, the sink (with ?create=catch-all) and the
+// inbox declare their queues with x-single-active-consumer and an x-delivery-limit of 2147483647.
+// They never change an existing queue. The guide has the steps to
+// [change the arguments of a queue].
 //
 // # Further privileges
 //
-// The guide lists the [privileges] for ?create=, and for the optional copy of refused messages.
+// The guide lists the [privileges] for ?create=.
 //
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 // [a full queue]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#rabbitmq

@@ -8,7 +8,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/rs/zerolog"
 
-	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"
@@ -24,17 +23,14 @@ const bindInterval = 5 * time.Second
 // order. A quorum queue counts that as a delivery, and drops a message after too many. So the
 // reader keeps its connection open when anything else fails.
 type reader struct {
-	broker  *rabbitSink
-	queue   string
-	refused *refusedQueue
-	log     zerolog.Logger
-	logged  repeats.Log
+	broker *rabbitSink
+	queue  string
+	log    zerolog.Logger
 
 	conn     *connection
-	boundAt  time.Time // zero if the reader binds nothing
-	messages chan amqp.Delivery
-	lastTag  uint64          // the delivery tag of the last message read
-	skipped  []amqp.Delivery // the invalid messages of the last batch
+	boundAt  time.Time          // zero if the reader binds nothing
+	messages chan amqp.Delivery // nil while the reader stands by
+	lastTag  uint64             // the delivery tag of the last message read
 }
 
 func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error) {
@@ -42,7 +38,7 @@ func receive(a *sink.Address, configure func(*amqp.Config)) (sink.Source, error)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{broker: server, queue: a.Group, refused: newRefusedQueue(a.Group+".refused", server), log: a.Log}
+	r := &reader{broker: server, queue: a.Group, log: a.Log}
 	server.prepare = r.prepare
 	return message.NewSource(a, "cloudEvents:", r), nil
 }
@@ -58,26 +54,57 @@ func (r *reader) Connect(context.Context) error {
 	return nil
 }
 
-// prepare creates the queue if it is missing, binds it, and starts to consume.
+// prepare creates the queue if it is missing, binds it, and starts to consume or stands by.
 func (r *reader) prepare(c *connection) error {
 	if err := r.declare(c); err != nil {
 		return err
 	}
+	// AMQP cannot read a queue's arguments, so the only test for a single active consumer is to
+	// declare the queue with all of them.
+	for _, args := range []amqp.Table{singleConsumer(), quorumArguments()} {
+		if err := c.declareQueue(r.queue, args); err == nil {
+			return r.consume(c, false)
+		}
+	}
+	r.messages = nil
+	err := r.consumeAlone(c)
+	if err == nil && r.messages == nil {
+		r.log.Warn().Str("queue", r.queue).Msg("queue_in_use: the inbox stands by until the queue's other consumer stops")
+	}
+	return err
+}
+
+// consumeAlone starts to consume unless the queue has another consumer, because sharing the
+// messages would break their order. It asks to be the exclusive consumer. A quorum queue ignores
+// that, so it also counts the consumers before and after it joins them.
+func (r *reader) consumeAlone(c *connection) error {
+	queue, err := c.findQueue(r.queue)
+	if queue.Consumers > 0 || ignoreForbidden(err) != nil {
+		return err
+	}
+	err = r.consume(c, true)
+	if hasCode(err, amqp.AccessRefused) { // as by a classic queue with a single active consumer
+		c.channel, err = openChannel(c.conn)
+		if err != nil {
+			return err
+		}
+		err = r.consume(c, false)
+	}
+	if err != nil {
+		return err
+	}
+	queue, err = c.findQueue(r.queue)
+	if queue.Consumers > 1 {
+		return fmt.Errorf("another consumer has joined the queue %s at the same moment", r.queue)
+	}
+	return ignoreForbidden(err)
+}
+
+func (r *reader) consume(c *connection, exclusive bool) error {
 	if err := c.channel.Qos(2*message.MaxBatch, 0, false); err != nil {
 		return err
 	}
-
-	// A classic catch-all queue that a sink has created has no single active consumer, so it must
-	// be read exclusively. Declaring the queue without arguments succeeds only in that case.
-	exclusive := false
-	if r.queue == catchAllQueue {
-		err := c.declareQueue(r.queue, nil)
-		exclusive = err == nil
-	}
 	deliveries, err := c.channel.Consume(r.queue, "", false, exclusive, false, false, nil)
-	if exclusive && hasCode(err, amqp.AccessRefused) {
-		return fmt.Errorf("this replica stands by until it can read the queue alone: %w", describeError(err))
-	}
 	if err != nil {
 		return err
 	}
@@ -91,7 +118,6 @@ func (r *reader) prepare(c *connection) error {
 		}
 	}()
 	r.messages = messages
-	r.warnOfSharing(c)
 	return nil
 }
 
@@ -120,24 +146,6 @@ func (r *reader) bind(c *connection) error {
 	return err
 }
 
-// warnOfSharing logs a warning if the queue may have another active consumer, which would break the
-// order of events.
-//
-// The consumer count of a classic queue includes inactive consumers, while that of a quorum queue
-// does not. AMQP cannot read a queue's arguments, so the only test for a single active consumer is
-// to declare the queue with exactly that argument.
-func (r *reader) warnOfSharing(c *connection) {
-	queue, err := c.findQueue(r.queue)
-	if err != nil || queue.Consumers < 2 {
-		return
-	}
-	if err := c.declareQueue(r.queue, singleConsumer()); err == nil {
-		return
-	}
-	r.log.Warn().Str("queue", r.queue).Int("consumers", queue.Consumers).
-		Msg("order_at_risk: several consumers keep the order only if the queue has x-single-active-consumer, which the inbox could not confirm")
-}
-
 // Next adds the prefetched messages to b. It blocks only while b is empty.
 func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 	if !r.boundAt.IsZero() && time.Since(r.boundAt) > bindInterval {
@@ -145,7 +153,11 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 			return fmt.Errorf("receive from %s: %w", r.broker.name, describeError(err))
 		}
 	}
-	r.skipped = nil
+	if r.messages == nil {
+		if err := r.consumeAlone(r.conn); err != nil {
+			return fmt.Errorf("receive from %s: %w", r.broker.name, describeError(err))
+		}
+	}
 	idle := time.NewTimer(message.IdleWait)
 	defer idle.Stop()
 	for !b.Full() {
@@ -168,37 +180,18 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 		if !open {
 			return fmt.Errorf("receive from %s: the connection was closed, or the queue %s was deleted", r.broker.name, r.queue)
 		}
-		if err := b.AddMessage(messageOf(&d, r.queue)); err != nil {
-			r.skipped = append(r.skipped, d)
-		}
+		_ = b.AddMessage(messageOf(&d, r.queue))
 		r.lastTag = d.DeliveryTag
 	}
 	return nil
 }
 
-// Confirm acknowledges all messages of the batch. It copies the invalid ones to the refusedQueue
-// only now, because a batch that was not stored is redelivered and would be copied twice. A failed
-// copy does not prevent the acknowledgement.
-func (r *reader) Confirm(ctx context.Context) error {
-	r.copySkipped(ctx)
+// Confirm acknowledges all messages of the batch.
+func (r *reader) Confirm(context.Context) error {
 	if err := r.conn.channel.Ack(r.lastTag, true); err != nil {
 		return fmt.Errorf("receive from %s: %w", r.broker.name, describeError(err))
 	}
 	return nil
 }
 
-func (r *reader) copySkipped(ctx context.Context) {
-	if len(r.skipped) == 0 {
-		return
-	}
-	err := r.refused.add(ctx, r.skipped)
-	if err != nil && !r.logged.Lately(r.refused.name, time.Now()) {
-		r.log.Warn().Str("queue", r.refused.name).Err(describeError(err)).
-			Msg("refused_not_copied: messages that are not events are acknowledged without a copy in the broker")
-	}
-}
-
-func (r *reader) Close() {
-	r.broker.Close()
-	r.refused.close()
-}
+func (r *reader) Close() { r.broker.Close() }

@@ -44,8 +44,8 @@ duplicates. A worker then handles them, with ordering, retries and dead letters.
 'app=*'.
 
 --listen accepts the requests that ` + "`outbox run --sink http://…`" + ` of another service sends.
---from consumes that service's events from a broker: pass the URL of its sink. A message that cannot
-be stored as an event becomes a dead letter.
+--from consumes that service's events from a broker: pass the URL of its sink, with a ?group= that
+only this service uses. A message that cannot be stored as an event becomes a dead letter.
 
 Without a secret, anybody who can reach the address can send events. It must therefore be a loopback
 address.`,
@@ -129,6 +129,7 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 	cfg.DB = pool
 	cfg.MaxBytes = int64(f.maxBody)
 	cfg.Log = log
+	cfg.CallersAuthenticated = httpserve.IsLoopback(f.listen)
 	in, err := inbox.New(cfg)
 	if err != nil {
 		return cli.UsageError(err)
