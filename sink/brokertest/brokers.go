@@ -38,7 +38,7 @@ type Broker struct {
 	Read func(t testing.TB) []Message
 
 	// Allow prepares the server to accept events of the given aggregate types only, until the next
-	// call. The restriction is visible to a sink whose address omits ?create=.
+	// call. The restriction is visible to a sink whose address omits ?create=true.
 	Allow func(t testing.TB, aggregateTypes ...string)
 	// Freeze suspends the server's process, and Thaw resumes it. Both are nil for a server that
 	// runs in the test's process.

@@ -219,10 +219,7 @@ func TestWrongOptions(t *testing.T) {
 		"redis://h?primary=a&replicas=":          `"" is not a whole number`,
 		"kafka://h?sasl=oauthbearer":             "is not one of plain",
 		"amqps://h?sasl=external":                "needs the options cert-file",
-		"amqp://h?exchange=&create=catch-all":    "takes no bindings",
-		"amqp://h?create=true":                   "use ?create=exchange",
-		"amqp://h?create=YES":                    "or ?create=catch-all",
-		"amqp://h?create=queue":                  "or ?create=catch-all",
+		"amqp://h?exchange=&create=true":         "takes no bindings",
 		"mqtt://h":                               "kafka://, kafkas://, nats://, tls://, amqp://, amqps://, redis://, rediss://",
 	} {
 		_, err := sink.Parse(address, sink.Options{Source: "/outbox/test", Schemes: schemes})

@@ -132,7 +132,7 @@ func rabbitMQDryRun(t *testing.T, b *Broker) {
 	at := "amqp://" + b.server + "/least"
 	wantReady(t, at, bound, publish)
 	wantReady(t, at+"?create=exchange", bound, publish)
-	wantReady(t, at+"?exchange=new&create=catch-all", "may create the exchange new", "create and bind the queue outbox", publish)
+	wantReady(t, at+"?exchange=new&create=true", "may create the exchange new", "create and bind the queue outbox", publish)
 	wantNotReady(t, at+"?exchange=new", "no exchange 'new'")
 	wantNotReady(t, at+"?exchange=&key=outbox", "no queue is called outbox")
 	wantNotReady(t, at+"?exchange=amq.new&create=exchange", "reserves names")

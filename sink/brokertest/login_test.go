@@ -120,7 +120,7 @@ ssl_options.verify = verify_peer
 ssl_cert_login_from = common_name
 auth_mechanisms.1 = PLAIN
 auth_mechanisms.2 = EXTERNAL`, port, file), "rabbitmq_auth_mechanism_ssl")
-	s := openUnchecked(t, fmt.Sprintf("amqps://nobody@127.0.0.1:%d?create=catch-all&sasl=external&ca-file=%s&cert-file=%[2]s&key-file=%[2]s", port, file))
+	s := openUnchecked(t, fmt.Sprintf("amqps://nobody@127.0.0.1:%d?create=true&sasl=external&ca-file=%s&cert-file=%[2]s&key-file=%[2]s", port, file))
 	sendUntilTaken(t, s, newEvent("order"))
 	b.Stop()
 	b.Start()

@@ -91,7 +91,7 @@ func quorumByDefault(t *testing.T, b *Broker) {
 		t.Skip("this RabbitMQ has no default type of queues")
 	}
 	must(t, err)
-	for queue, options := range map[string]string{"outbox": "create=catch-all", "billing": "create=exchange&exchange=own"} {
+	for queue, options := range map[string]string{"outbox": "create=true", "billing": "create=exchange&exchange=own"} {
 		address := "amqp://" + b.server + "/quorum?pipeline=true&group=" + queue + "&" + options
 		s := open(t, address)
 		inbox := receive(t, address)

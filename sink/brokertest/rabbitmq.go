@@ -50,7 +50,7 @@ func startRabbitMQWith(t testing.TB, settings, plugins string) *Broker {
 	// Start epmd explicitly. The server would otherwise start a daemon that outlives the test.
 	launch(&epmd, "epmd", "-port", fmt.Sprint(epmdPort))
 	url := fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)
-	b := &Broker{server: fmt.Sprintf("127.0.0.1:%d", port), Address: url + "?create=catch-all"}
+	b := &Broker{server: fmt.Sprintf("127.0.0.1:%d", port), Address: url + "?create=true"}
 	b.Start = func() {
 		launch(&server, program)
 		for range 4800 { // startup can take minutes on a busy machine

@@ -30,8 +30,8 @@ func lostBinding(t *testing.T, b *Broker) {
 	e := newEvent("order")
 	_, err := channel.QueueDeclare("unbound", true, false, false, false, nil)
 	must(t, err)
-	if err := open(t, "amqp://"+b.server+"?exchange=hiding&create=catch-all").Handle(t.Context(), e); err != nil {
-		t.Errorf("Handle: %v, want success: create=catch-all binds the queue outbox", err)
+	if err := open(t, "amqp://"+b.server+"?exchange=hiding&create=true").Handle(t.Context(), e); err != nil {
+		t.Errorf("Handle: %v, want success: create=true binds the queue outbox", err)
 	}
 	s := open(t, "amqp://"+b.server+"?exchange=bare&create=exchange")
 	if err := s.Handle(t.Context(), e); err == nil || !strings.Contains(err.Error(), "no queue gets") {
@@ -80,8 +80,8 @@ func fullQueue(t *testing.T, b *Broker) {
 	sendUntilTaken(t, s, newEvent("order"))
 }
 
-// catchAllQueue receives from the queue that ?create=catch-all declares, whether the sink or the
-// source created it.
+// catchAllQueue receives from the queue that ?create=true declares, whether the sink or the source
+// created it.
 func catchAllQueue(t *testing.T, b *Broker) {
 	channel := amqpChannel(t, b)
 	address := b.Address + "&group=outbox"

@@ -151,7 +151,7 @@ func scopedNATS(t *testing.T) scoped {
 func scopedRabbitMQ(t *testing.T) scoped {
 	b := startRabbitMQ(t)
 	b.control(t, "set_topic_permissions", "guest", "outbox", "^order", ".*")
-	s, _ := openWith(t, "amqp://"+b.server+"/wrong?create=catch-all", rabbitmq.SchemeWith(func(c *amqp.Config) { c.Vhost = "/" }))
+	s, _ := openWith(t, "amqp://"+b.server+"/wrong?create=true", rabbitmq.SchemeWith(func(c *amqp.Config) { c.Vhost = "/" }))
 	return scoped{Sink: s, stop: b.Stop, largeBody: "larger than configured max size 1048576", largeHeader: "takes 131072 (frame_max)", forbidden: "access to topic 'secret.Changed'"}
 }
 

@@ -137,7 +137,7 @@ func TestSources(t *testing.T) {
 				t.Fatal(err)
 			}
 			if name == "rabbitmq" { // a killed broker can forget a binding: see lostBinding
-				b.Address = strings.Replace(b.Address, "create=catch-all", "create=exchange", 1)
+				b.Address = strings.Replace(b.Address, "create=true", "create=exchange", 1)
 			}
 			deliver(t, db, open(t, b.Address))
 			var replicas [2]*exec.Cmd

@@ -8,7 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// catchAllQueue is the queue that ?create=catch-all creates and binds to all routing keys.
+// catchAllQueue is the queue that ?create=true creates and binds to all routing keys.
 const catchAllQueue = "outbox"
 
 // singleConsumer returns the queue arguments that allow only one active consumer at a time, which

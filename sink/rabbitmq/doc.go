@@ -33,10 +33,9 @@
 // inbox can count as a redelivery. To avoid using up the limit during a database outage, the inbox
 // starts reading only when its database accepts events.
 //
-// If the virtual host creates quorum queues by default, the sink (with ?create=catch-all) and the
-// inbox declare their queues with x-single-active-consumer and an x-delivery-limit of 2147483647.
-// They never change an existing queue. The guide has the steps to
-// [change the arguments of a queue].
+// If the virtual host creates quorum queues by default, the sink (with ?create=true) and the inbox
+// declare their queues with x-single-active-consumer and an x-delivery-limit of 2147483647. They
+// never change an existing queue. The guide has the steps to [change the arguments of a queue].
 //
 // # Further privileges
 //

@@ -34,7 +34,7 @@ func SchemeWith(configure func(*amqp.Config)) sink.Scheme {
 		Options: append([]sink.Option{
 			{Name: "exchange", Default: "outbox", Help: "the exchange; empty: the default exchange, for which the key names a queue"},
 			{Name: "key", Default: "{aggregate_type}.{type}", Help: "the routing key, with {aggregate_type}, {aggregate_id} or {type}"},
-			{Name: "create", Default: "false", Help: "exchange: create the exchange, of type topic; catch-all: also the queue outbox, which gets everything and so hides a missing binding"},
+			{Name: "create", Default: "false", Help: "exchange: create the exchange, of type topic; true: also the queue outbox, which gets everything and so hides a missing binding"},
 			{Name: "max-bytes", Default: "16777216", Help: "the largest message; a larger event is a dead letter"},
 			{Name: "pipeline", Default: "false", Help: "true: faster, for queues that never refuse a message (x-overflow is not reject-publish)"},
 			{Name: "sasl", Default: "plain", Help: "how to log in: plain, or external for the client's certificate"},
@@ -102,15 +102,10 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*rabbit
 	}
 	s.watch.Check = s.form.Check
 
-	switch create := values.Word(a.Text("create")); create {
-	case "exchange", "catch-all":
-		s.create = true
-		s.catchAll = create == "catch-all"
-	default:
-		if yes, invalid := values.Bool(create); yes || invalid != nil {
-			err = cmp.Or(err, errors.New("option create: use ?create=exchange and bind your own queues, "+
-				"or ?create=catch-all for a queue that takes every event, and so hides a consumer's missing binding"))
-		}
+	s.create = values.Word(a.Text("create")) == "exchange"
+	if !s.create {
+		s.catchAll = a.Yes("create")
+		s.create = s.catchAll
 	}
 	if s.catchAll && s.exchange == "" {
 		err = errors.Join(err, errors.New("the default exchange takes no bindings: leave out the option create"))
@@ -135,6 +130,9 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*rabbit
 	}
 
 	s.lifetime, s.cancel = context.WithCancel(context.Background())
+	if isSink := a.Group == ""; isSink && s.catchAll {
+		a.Log.Warn().Stringer("sink", s).Msg("catch_all_queue: the queue outbox takes every event, so a receiver without a binding misses events unnoticed; use ?create=exchange")
+	}
 	return s, nil
 }
 
