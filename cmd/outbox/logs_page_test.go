@@ -27,7 +27,6 @@ var sharedCallLevels = map[string][]string{
 	"owner":                    {"info"},
 	"owner_lost":               {"warn"},
 	"owner_unreachable":        {"warn"},
-	"row_security":             {"warn", "error"},
 	"standby":                  {"info"},
 	"traces_exported_again":    {"info"},
 	"traces_incomplete":        {"warn"},

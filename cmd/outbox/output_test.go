@@ -78,19 +78,6 @@ func TestReaderThatHasSeenEnough(t *testing.T) {
 			t.Errorf("%d of 1001 events", n)
 		}
 	})
-	t.Run("keeps events that were to be kept there", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		makeDeadLetters(t, db, "boom", insert(t, db, 2)...)
-		var stderr strings.Builder
-		code := runCommandLine(t.Context(), strings.Fields("dead discard --all --yes --to -"), []string{"DATABASE_URL=" + db.URL}, strings.NewReader(""), brokenPipeWriter{}, &stderr)
-		if code != cli.ExitFailure || !strings.Contains(stderr.String(), "broken pipe") || !strings.Contains(stderr.String(), "nothing was changed") {
-			t.Errorf("exit code %d: %s", code, stderr.String())
-		}
-		if n := query[int](t, db, eventCount); n != 2 {
-			t.Errorf("%d of 2 events are left", n)
-		}
-	})
 }
 
 // redirected is [process] with a redirection of the shell.

@@ -32,7 +32,7 @@ func TestAddingAndDropping(t *testing.T) {
 			f.wantNoStatement("HoldRoster", "there is nothing to write")
 			f.wantLogs()
 		}},
-		{"a waiting event that the archive deletes during the takeover is not reported", named, func(f *fixture) {
+		{"a waiting event that an erasure deletes during the takeover is not reported", named, func(f *fixture) {
 			f.deploy("ledger=Paid")
 			f.standBy("ledger=Paid,Refund")
 			f.publish("Refund")
@@ -40,7 +40,7 @@ func TestAddingAndDropping(t *testing.T) {
 			f.stamp(1)
 			f.wire.fails = func(statement string) bool {
 				if statement == "OweSkipped" {
-					f.db.Exec(f, "DELETE FROM events.outbox")
+					f.db.Exec(f, "SET LOCAL outbox.erasing = on; DELETE FROM events.outbox")
 				}
 				return false
 			}

@@ -40,7 +40,6 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries, includeWorkers bool) (l
 			verb = "keeps all"
 		}
 		list = append(list, Obstacle{
-			Name:  "row_security",
 			Check: "privileges",
 			Stops: true,
 			Text:  fmt.Sprintf("row-level security %s rows of events.%s from role %s", verb, t.Name, role),
