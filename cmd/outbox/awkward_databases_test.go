@@ -209,7 +209,7 @@ func (t *tour) live() {
 	t.run("dead list", "Paid")
 	t.run("dead show 1", "Müller")
 	t.run("dead discard 1 --yes", "")
-	t.run("events discard 2 --yes --to -", "Müller")
+	t.copies("events discard 2 --yes", "Müller")
 	t.run("pause app/hook", "")
 	mended.Store(true)
 	t.run("events retry --all --dry-run", "1")
@@ -250,11 +250,7 @@ func (t *tour) live() {
 	t.run("subscriber rename app/hook app/crm", "")
 	t.run("subscriber forget app/crm", "")
 	t.run("audit backfill", "")
-	copies := filepath.Join(t.TempDir(), "old.ndjson")
-	t.run("archive --older-than 1ms --to "+copies, "deleted")
-	if text, err := os.ReadFile(copies); !strings.Contains(string(text), "Größe") {
-		t.Errorf("the archive's copies: %q (%v)", text, err)
-	}
+	t.copies("archive --older-than 1ms", "Größe")
 	t.until("SELECT count(*) = 0 FROM events.outbox")
 	t.run("publish --aggregate-type customer --aggregate-id Müller --type Paid --data 1", "")
 	t.run("events list", "customer/Müller")
@@ -319,5 +315,15 @@ func TestAwkwardDatabasesWithAFullQueue(t *testing.T) {
 	w.stdout.waitFor(t, lines(1))
 	if log := w.stderr.String(); strings.Contains(log, "owner_lost") || fills != strings.Contains(log, "notify_queue_full") {
 		t.Error(log)
+	}
+}
+
+// copies runs a command with a file for --to, which must then contain want.
+func (t *tour) copies(command, want string) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "copies.ndjson")
+	t.run(command+" --to "+path, "")
+	if text, err := os.ReadFile(path); !strings.Contains(string(text), want) {
+		t.Errorf("outbox %s has copied %q (%v), want %q", command, text, err, want)
 	}
 }

@@ -22,7 +22,7 @@ range AS MATERIALIZED (
         page.published_at < page.cutoff AS is_old,
         page.published_at BETWEEN page.cutoff AND now()
             AND page.occurred_at >= page.cutoff AS is_young,
-        page.published_at < page.cutoff
+        (page.published_at < page.cutoff) IS TRUE -- A NULL would not skip the lookups.
             -- No subscriber has a retry, dead letter or resend of the event.
             AND NOT EXISTS (
                 SELECT FROM events.outbox_owed w
