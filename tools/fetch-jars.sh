@@ -21,16 +21,16 @@ debezium)
 	artifacts=(io.debezium:debezium-connector-postgres:"$version")
 	;;
 flyway)
-	version=${2:-13.13.0}
+	version=${2:-13.15.0}
 	artifacts=(org.flywaydb:flyway-{core,database-postgresql}:"$version" "$driver")
 	;;
 liquibase)
-	version=${2:-4.33.0}
+	version=${2:-5.0.5}
 	artifacts=(org.liquibase:liquibase-core:"$version" "$driver")
 	;;
 hibernate) # with Spring's JdbcTemplate and its transaction manager for JPA
 	version=${2:-7.4.18.Final}
-	artifacts=(org.hibernate.orm:hibernate-core:"$version" org.springframework:spring-{orm,context}:7.1.0 "$driver")
+	artifacts=(org.hibernate.orm:hibernate-core:"$version" org.springframework:spring-{orm,context}:7.1.1 "$driver")
 	;;
 *)
 	echo "usage: $0 kafka|connect|debezium|flyway|liquibase|hibernate [VERSION]" >&2

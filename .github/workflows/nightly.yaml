@@ -77,6 +77,9 @@ jobs:
         with:
           go-version: "1.27"
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       # For actionlint, and for the versions of PostgreSQL and the brokers that Debian lacks.
       - uses: mamba-org/setup-micromamba@v2
         with:
