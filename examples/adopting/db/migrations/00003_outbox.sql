@@ -1632,6 +1632,7 @@ LANGUAGE sql STABLE
 AS $$
     SELECT p.subscriber FROM events.outbox_period p
     WHERE event_id <@ p.unread AND COALESCE(published_at, 'infinity') >= p.published_from
+      AND (event_type = ANY (p.awaited) OR array_to_string(p.awaited, '') LIKE '%*%')
       AND EXISTS (SELECT FROM unnest(p.awaited) t (name) WHERE event_type
           LIKE replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%') OFFSET 0)
       AND NOT EXISTS (SELECT FROM unnest(p.served) t (name) WHERE event_type
