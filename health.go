@@ -138,8 +138,8 @@ func (w *Worker) state() health.State {
 //
 // Faults that leave the worker running are not errors; [Worker.Health] reports them as degraded.
 // For example, a worker stays ready after a newer build has migrated the database. It is not ready
-// while it is connected to a server in recovery ([ErrStandby]), or cannot open the session that
-// holds its lock.
+// while it is connected to a server in recovery ([ErrStandby]), waits in a copy of production, or
+// cannot open the session that holds its lock.
 //
 // Check queries the database through the worker's pool, so give ctx a deadline. If no connection
 // becomes free in time, the error says that the pool is full. Check also detects a locked table and

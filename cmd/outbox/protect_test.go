@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -45,7 +46,7 @@ func TestProtect(t *testing.T) {
 			db.SetDefaults(t, "neon.endpoint_id = 'ep-production'")
 			outboxOn(t, db, "run", "--once", "--group", "billing", "--sink", "stdout", "--log-level", "error").succeeds(t)
 			resetCopyOf(t, db, db.Name).fails(t, cli.ExitFailure, `"ep-production" is production`, "nothing was changed")
-			worker := startWorker(t, db, "--group", "billing", "--sink", "stdout")
+			worker := startWorker(t, db, "--group", "billing", "--sink", "stdout", "--admin-addr=127.0.0.1:0")
 
 			db.SetDefaults(t, "neon.endpoint_id = '"+c.endpoint+"'")
 			db.Pool.Reset()
@@ -60,6 +61,12 @@ func TestProtect(t *testing.T) {
 				}
 				return nil
 			})
+			if code, _, body := get(t, worker, http.MethodGet, "/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(body, "copy of production") {
+				t.Errorf("/readyz: got %d %s, want 503 with the cause", code, body)
+			}
+			if _, _, body := get(t, worker, http.MethodGet, "/metrics"); !strings.Contains(body, "outbox_in_copy 1") {
+				t.Errorf("/metrics lacks outbox_in_copy 1:\n%s", body)
+			}
 			if sent := worker.stdout.String(); sent != "" {
 				t.Fatalf("the copy sent %s", sent)
 			}
@@ -69,6 +76,9 @@ func TestProtect(t *testing.T) {
 			execSQL(t, db, "SELECT events.publish('order', 1, 'Later')")
 			if sent := worker.stdout.waitFor(t, contains("Later")); strings.Contains(sent, "RealPayment") != c.delivers {
 				t.Errorf("the worker sent %s", sent)
+			}
+			if !c.delivers { // The branch's worker can stay for another reset.
+				resetCopyOf(t, db, db.Name).succeeds(t)
 			}
 		})
 	}
@@ -83,6 +93,7 @@ func TestOutboxBelongsToItsFirstEndpoint(t *testing.T) {
 		"a branch is reset twice":       "on a; sends; on b; reset; sends; reset; sends; on c; sends; reset",
 		"a branch without a record":     "on b; reset; sends; reset",
 		"a branch has recorded itself":  "on b; sends; kept; protect --off; sends; reset",
+		"data from before the record":   "on; sends; on a; kept; on b; protect --off; reset; sends; reset",
 		"only a dry run":                "on b; run --dry-run --group billing --sink discard; on a; sends; on b; waits",
 		"it moves to Neon":              "on; sends; on a; sends; on b; waits",
 		"it leaves Neon and returns":    "on a; sends; on; protect --off; sends; on b; sends; on c; waits",
@@ -105,6 +116,16 @@ func TestOutboxBelongsToItsFirstEndpoint(t *testing.T) {
 	}
 }
 
+func TestOnlyTheOwnerDecidesAboutProduction(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	role, as := db.AsRole(t)
+	db.Exec(t, "GRANT pg_read_all_data TO "+role)
+	db.SetDefaults(t, "neon.endpoint_id = 'ep-a'")
+	outboxOn(t, as, "protect").fails(t, cli.ExitFailure, "as the owner of the schema events")
+	resetCopyOf(t, as, db.Name).fails(t, cli.ExitFailure, "as the owner of the schema events")
+}
+
 func playOnEndpoints(t *testing.T, db, worker *pgtest.DB, step []string) {
 	t.Log(step)
 	switch step[0] {
@@ -122,7 +143,7 @@ func playOnEndpoints(t *testing.T, db, worker *pgtest.DB, step []string) {
 	case "reset":
 		resetCopyOf(t, db, db.Name).succeeds(t)
 	case "kept":
-		resetCopyOf(t, db, db.Name).fails(t, cli.ExitFailure, "is production", "nothing was changed")
+		resetCopyOf(t, db, db.Name).fails(t, cli.ExitFailure, "production", "check the URL", "nothing was changed")
 	case "unrecord":
 		execSQL(t, db, "UPDATE events.outbox_meta SET production_endpoint = NULL")
 	case "down":

@@ -5,7 +5,7 @@
 -- Looks for signs that the database is in use, and so may not be an idle copy.
 --
 --   sessions    The other sessions whose role can publish or update events. With is_copy, those
---               of Outbox do not count, because workers wait in a known copy. Nor do those that
+--               of Outbox do not count, because a copy's workers can stay. Nor do those that
 --               have been idle for five seconds, because a pooler keeps them for minutes.
 --   superusers  The sessions that are left out because they may be a hosting provider's, which a
 --               customer cannot end. They belong to a superuser that this login cannot become, are
@@ -58,6 +58,23 @@ SELECT
         SELECT FROM pg_catalog.pg_subscription_rel s
         WHERE s.srrelid = 'events.outbox'::regclass
     )::boolean AS subscribed;
+
+-- name: EndpointDecision :one
+-- Tells apart the databases that have no record of production's endpoint.
+--
+--   was_reset  It is a copy that was reset, and is not on production's endpoint.
+--   undecided  A worker has run, but before the record existed. It can be production or a branch.
+SELECT
+    EXISTS (
+        SELECT FROM events.outbox_endpoint e
+        WHERE e.recordable NOT IN ('', sqlc.arg(server)::text)
+    )::boolean AS was_reset,
+    (
+        EXISTS (SELECT FROM events.outbox_subscriber)
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_endpoint e WHERE e.recordable <> sqlc.arg(server)::text
+        )
+    )::boolean AS undecided;
 
 -- name: EmptyOutbox :exec
 -- Deletes all events and their history. It omits CASCADE on purpose: if one of the service's own

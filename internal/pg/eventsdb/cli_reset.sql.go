@@ -59,6 +59,36 @@ func (q *Queries) EmptyRoster(ctx context.Context) error {
 	return err
 }
 
+const EndpointDecision = `-- name: EndpointDecision :one
+SELECT
+    EXISTS (
+        SELECT FROM events.outbox_endpoint e
+        WHERE e.recordable NOT IN ('', $1::text)
+    )::boolean AS was_reset,
+    (
+        EXISTS (SELECT FROM events.outbox_subscriber)
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_endpoint e WHERE e.recordable <> $1::text
+        )
+    )::boolean AS undecided
+`
+
+type EndpointDecisionRow struct {
+	WasReset  bool
+	Undecided bool
+}
+
+// Tells apart the databases that have no record of production's endpoint.
+//
+//	was_reset  It is a copy that was reset, and is not on production's endpoint.
+//	undecided  A worker has run, but before the record existed. It can be production or a branch.
+func (q *Queries) EndpointDecision(ctx context.Context, server string) (EndpointDecisionRow, error) {
+	row := q.db.QueryRow(ctx, EndpointDecision, server)
+	var i EndpointDecisionRow
+	err := row.Scan(&i.WasReset, &i.Undecided)
+	return i, err
+}
+
 const ReleaseCopy = `-- name: ReleaseCopy :exec
 WITH decided AS (
     INSERT INTO events.outbox_endpoint AS e (recordable)
@@ -137,7 +167,7 @@ type SignsOfUseRow struct {
 // Looks for signs that the database is in use, and so may not be an idle copy.
 //
 //	sessions    The other sessions whose role can publish or update events. With is_copy, those
-//	            of Outbox do not count, because workers wait in a known copy. Nor do those that
+//	            of Outbox do not count, because a copy's workers can stay. Nor do those that
 //	            have been idle for five seconds, because a pooler keeps them for minutes.
 //	superusers  The sessions that are left out because they may be a hosting provider's, which a
 //	            customer cannot end. They belong to a superuser that this login cannot become, are

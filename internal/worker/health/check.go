@@ -26,6 +26,9 @@ func (m *Monitor) Check(ctx context.Context) error {
 		return cmp.Or(m.poller.Stats().FetchCause, errors.New("the worker does not know yet whether it is the owner or a standby"))
 	}
 
+	if err := m.poller.Stats().FetchCause; errors.Is(err, schema.ErrCopy) {
+		return err
+	}
 	if err := m.CheckPool(ctx); err != nil {
 		return m.explainPool(err)
 	}

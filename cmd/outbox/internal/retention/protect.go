@@ -52,7 +52,7 @@ until you run the command again.`,
 		updated, err := q.DeclareProduction(ctx, endpoint)
 		switch {
 		case err != nil:
-			return err
+			return needsOwner(err)
 		case updated == 0:
 			return errors.New("events.outbox_meta is empty: run `outbox migrate up` first")
 		case off:

@@ -47,11 +47,11 @@ that production had received. Run it as the owner of schema events.
 On production it would lose events. It therefore accepts no connection URL from a variable, and
 needs the database's name as confirmation. It fails while a worker or a publisher is connected.
 
-On Neon, it refuses the endpoint that the outbox belongs to. On any other endpoint it ignores outbox
-run, and sessions that have been idle for five seconds, such as a pooler's. Without pg_monitor,
-another role's session counts as idle whenever it has no transaction. Do not reset a production that
-has moved to another endpoint, or a snapshot's preview that will become production: both look like
-a copy.
+On Neon, it refuses an endpoint that is or can be production's. In a branch it ignores outbox run,
+and sessions that have been idle for five seconds, such as a pooler's. Without pg_monitor, another
+role's session counts as idle whenever it has no transaction. Do not reset a production that has
+moved to another endpoint, or a snapshot's preview that will become production: both look like a
+branch.
 
 A hosting provider stays connected as a superuser. Unless you are a superuser too, the command
 ignores such a session if it is not Outbox's, has no transaction, and no event is published for five
@@ -73,15 +73,11 @@ Without --confirm it only names the database that it would reset.`,
 	}
 
 	database.OutboxCommand(app, cmd, check, func(ctx context.Context, conn *pgx.Conn) error {
-		protection, err := schema.ReadProtection(ctx, database.Queries(conn))
+		protection, isCopy, err := checkEndpoint(ctx, database.Queries(conn))
 		if err != nil {
 			return cli.NothingChanged(ctx, err)
 		}
-		if protection.IsProduction() {
-			return cli.NothingChanged(ctx, fmt.Errorf("endpoint %q is production; only if a worker ran in this branch "+
-				"before one ran in its parent, run `outbox protect --off` here first", protection.Server))
-		}
-		signs, err := checkUnused(ctx, database.Queries(conn), protection.IsCopy())
+		signs, err := checkUnused(ctx, database.Queries(conn), isCopy)
 		if err != nil {
 			return cli.NothingChanged(ctx, err)
 		}
@@ -105,6 +101,24 @@ Without --confirm it only names the database that it would reset.`,
 	cmd.Flag("database-url").Usage = "the `URL` of the copy"
 	cli.MarkFlagOnly(cmd.Flags(), "database-url")
 	return cmd
+}
+
+// checkEndpoint returns an error on a Neon endpoint that is or may be production's. isCopy is true
+// if the database is known to be a copy.
+func checkEndpoint(ctx context.Context, q *eventsdb.Queries) (p schema.Protection, isCopy bool, err error) {
+	const release = "only if you are sure that it is a branch, run `outbox protect --off` here first"
+	p, err = schema.ReadProtection(ctx, q)
+	if err != nil || p.IsCopy() || p.Server == "" {
+		return p, p.IsCopy(), err
+	}
+	if p.IsProduction() {
+		return p, false, fmt.Errorf("endpoint %q is production: check the URL; %s", p.Server, release)
+	}
+	decision, err := q.EndpointDecision(ctx, p.Server)
+	if decision.Undecided {
+		err = fmt.Errorf("endpoint %q can be production, because no worker has recorded one yet: check the URL; %s", p.Server, release)
+	}
+	return p, decision.WasReset, needsOwner(err)
 }
 
 // checkUnused returns an error if the database looks like production. A superuser's session can be
@@ -181,6 +195,14 @@ func resetCopy(ctx context.Context, conn *pgx.Conn) error {
 	// TRUNCATE fails with this code if a foreign key references the table.
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == errtext.FeatureNotSupported {
 		return fmt.Errorf("%s Drop that foreign key in the copy first; nothing was changed", pg.Detail)
+	}
+	return needsOwner(err)
+}
+
+// needsOwner rewords a missing privilege, for a command that no role of the manual has grants for.
+func needsOwner(err error) error {
+	if errtext.SQLState(err) == errtext.InsufficientPrivilege {
+		return errors.New("permission denied: run this command as the owner of the schema events")
 	}
 	return err
 }
