@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -42,16 +41,9 @@ func NoConnection(err error) bool {
 
 // LoginFailed reports whether err comes from an attempt to open a connection.
 func LoginFailed(err error) bool {
-	switch e := err.(type) {
-	case *pgconn.ConnectError:
-		return true
-	case interface{ Unwrap() error }:
-		// A pool from pgxpool.New2 returns this type, which pgx 5.12 does not have.
-		return fmt.Sprintf("%T", e) == "*pgconn.ConnectionError" || LoginFailed(e.Unwrap())
-	case interface{ Unwrap() []error }:
-		return slices.ContainsFunc(e.Unwrap(), LoginFailed)
-	}
-	return false
+	_, byConnect := errors.AsType[*pgconn.ConnectError](err)
+	_, byConnect2 := errors.AsType[*pgconn.ConnectionError](err) // also by a pool from pgxpool.New2
+	return byConnect || byConnect2
 }
 
 // LoginRejected reports whether the server does not accept a login's user, password or database.
