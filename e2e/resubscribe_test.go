@@ -135,13 +135,19 @@ func TestStandbyBeginsWithUnpublishedEvents(t *testing.T) {
 	standby.logged(`"subscriber":"shop/ledger","events":5,`)
 }
 
-func TestStrayProgramHoldsUpNothing(t *testing.T) {
+func TestStrayProgramHoldsUpOnlyTheArchive(t *testing.T) {
 	p := newPrograms(t)
 	cfg := outbox.Config{Group: "shop"}
 	p.start(cfg, "mail")
-	p.start(cfg, "stray")
+	stray := p.start(cfg, "stray")
 	p.publish(10)
 	p.allPublished()
+	p.db.Exec(t, "DELETE FROM events.outbox")
+	p.rows(10, "true")
+
+	p.stop(stray)
+	_, err := actions.ForgetAwaited(t.Context(), p.db.Pool, "shop", "", nil)
+	p.must(err)
 	p.db.Exec(t, "DELETE FROM events.outbox")
 	p.rows(0, "true")
 }

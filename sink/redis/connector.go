@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -183,11 +182,7 @@ func (cn *connector) connectSafely(ctx context.Context) (*connection, error) {
 
 // checkNoReplicas returns an error if a cluster has a replica to fail over to.
 func checkNoReplicas(ctx context.Context, cluster *client.ClusterClient) error {
-	slots, err := cluster.ClusterSlots(ctx).Result()
-	if slices.ContainsFunc(slots, func(s client.ClusterSlot) bool { return len(s.Nodes) > 1 }) {
-		return errReplicasUndeclared
-	}
-	return err
+	return cluster.ForEachSlave(ctx, func(context.Context, *client.Client) error { return errReplicasUndeclared })
 }
 
 // release ends one use of c. If failed is true, it retires c, because the primary, the password or

@@ -13,7 +13,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// opaquePool has an empty configuration, like a pool from pgxpool.New2, which pgx 5.12 lacks.
+// opaquePool has an empty configuration, like a pool from pgxpool.New2.
 type opaquePool struct{ *pgxpool.Pool }
 
 func (opaquePool) Config() *pgxpool.Config { return &pgxpool.Config{ConnConfig: &pgx.ConnConfig{}} }
