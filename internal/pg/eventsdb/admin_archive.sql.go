@@ -155,33 +155,43 @@ func (q *Queries) DeletePublished(ctx context.Context, ids []int64) (int64, erro
 
 const ExpiredWaits = `-- name: ExpiredWaits :many
 WITH
+page AS MATERIALIZED (
+    SELECT e.id, e.event_type, e.published_at
+    FROM (
+        SELECT o.id, o.event_type, o.occurred_at, o.published_at
+        FROM events.outbox o
+        WHERE o.id > $1::bigint
+        ORDER BY o.id
+        LIMIT $2::bigint
+    ) e
+    WHERE COALESCE(e.published_at, e.occurred_at)
+        < (SELECT now() - $3::bigint * interval '1 microsecond')
+),
 missing AS MATERIALIZED (
     SELECT u.name, u.patterns, u.since
     FROM events.outbox_subscriber u
     WHERE u.missing_since IS NOT NULL
 ),
+marks AS MATERIALIZED (
+    SELECT m.subscriber, m.block, m.bits
+    FROM events.outbox_mark m
+    WHERE m.subscriber = ANY (ARRAY(SELECT s.name FROM missing s))
+        AND m.block = ANY (ARRAY(SELECT DISTINCT p.id >> 10 FROM page p))
+),
 waits AS MATERIALIZED (
-    SELECT page.id, page.event_type, w.subscriber, w.is_missing
-    FROM (
-        SELECT o.id, o.event_type, o.occurred_at, o.published_at
-        FROM events.outbox o
-        WHERE o.id > $1::bigint
-            AND EXISTS (SELECT FROM missing UNION ALL SELECT FROM events.outbox_period)
-        ORDER BY o.id
-        LIMIT $2::bigint
-    ) page
-    CROSS JOIN LATERAL (
-        SELECT b.subscriber, false AS is_missing
-        FROM events.outbox_backlog(page.id, page.event_type, page.published_at) AS b (subscriber)
-        UNION ALL
-        SELECT s.name, true
-        FROM missing s
-        WHERE page.event_type LIKE ANY (s.patterns)
-            AND COALESCE(page.published_at, 'infinity') >= s.since
-            AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, page.id))
-    ) w
-    WHERE COALESCE(page.published_at, page.occurred_at)
-        < now() - $3::bigint * interval '1 microsecond'
+    SELECT page.id, page.event_type, b.subscriber, false AS is_missing
+    FROM page,
+        events.outbox_backlog(page.id, page.event_type, page.published_at) AS b (subscriber)
+    WHERE EXISTS (SELECT FROM events.outbox_period)
+    UNION ALL
+    SELECT page.id, page.event_type, s.name, true
+    FROM missing s
+    CROSS JOIN page
+    LEFT JOIN marks m ON m.subscriber = s.name AND m.block = page.id >> 10
+    WHERE EXISTS (SELECT FROM missing)
+        AND get_bit(m.bits, (page.id & 1023)::int) IS DISTINCT FROM 1
+        AND page.event_type LIKE ANY (s.patterns)
+        AND COALESCE(page.published_at, 'infinity') >= s.since
 )
 SELECT
     w.subscriber::text AS subscriber,
@@ -215,6 +225,7 @@ type ExpiredWaitsRow struct {
 // distinct events of all rows. Without such a subscriber or period, the query reads no event.
 // rule:pending
 // Indexes: outbox_pkey, outbox_mark_pkey.
+// marks: their bits for the page, which are cheaper to read once than for each event.
 func (q *Queries) ExpiredWaits(ctx context.Context, arg ExpiredWaitsParams) ([]ExpiredWaitsRow, error) {
 	rows, err := q.db.Query(ctx, ExpiredWaits, arg.After, arg.PageSize, arg.RetentionUs)
 	if err != nil {

@@ -62,6 +62,10 @@ func TestSampleCountsWaitsThatOutliveTheRetention(t *testing.T) {
 		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
 		SELECT 'order', md5('')::uuid, type, '{}', now() - days * interval '1 day'
 		FROM unnest('{Paid, Placed}'::text[]) type, unnest('{1, 8, 31}'::int[]) days`)
+	// The subscriber has processed this one.
+	db.Exec(t, `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at)
+		VALUES (1024, 'order', md5('')::uuid, 'Paid', '{}', '2002-01-01');
+		INSERT INTO events.outbox_mark VALUES ('ledger', 1, B'1'::bit(1024))`)
 	const day = 24 * time.Hour
 	for retention, want := range map[time.Duration]int64{0: 1, 7 * day: 2, 90 * day: 0} {
 		count := counter(db.Pool, "billing", retention)
