@@ -120,9 +120,8 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (Retried, error) {
 // Discard copies dead letters with save, and then deletes them. It skips deliveries that are no
 // longer dead letters. Use [Find] to get the parts. save must not be nil.
 //
-// If a dead letter belongs to one of several subscribers, only that subscriber's delivery is
-// deleted. The whole event is copied, but it stays in the outbox. An event also stays while a named
-// group has yet to receive it.
+// Only the subscriber's delivery is deleted. The whole event is copied, but it stays in the outbox,
+// and is published once no other subscriber waits for it.
 //
 // Discard commits in batches. Even after an error, it returns the number of parts that were
 // deleted.

@@ -13,16 +13,17 @@ import (
 //	2  order/17  OrderPaid    dead letter
 //	3  order/18  OrderPlaced  pending
 const exampleData = `
-	INSERT INTO events.outbox_subscriber (name, types) VALUES ('mail', '{*}');
+	INSERT INTO events.outbox_subscriber (name, types, since) VALUES ('mail', '{*}', '-infinity');
 	SELECT events.publish('order', 17, 'OrderPlaced', '{"customer": {"id": 42}}');
 	SELECT events.publish('order', 17, 'OrderPaid', '{"amount": 4200}');
 	SELECT events.publish('order', 18, 'OrderPlaced', '{"customer": {"id": 43}}');
 	UPDATE events.outbox
 	SET occurred_at = now() - interval '40 days', published_at = now() - interval '40 days'
 	WHERE id = 1;
-	UPDATE events.outbox
-	SET retry_count = 10, last_error = 'mailbox is full', next_retry_at = 'infinity'
-	WHERE id = 2`
+	INSERT INTO events.outbox_mark VALUES ('mail', 0, B'011'::bit(1024));
+	INSERT INTO events.outbox_owed
+	SELECT id, 'mail', aggregate_type, aggregate_id, false, 10, 'mailbox is full', 'infinity'
+	FROM events.outbox WHERE id = 2`
 
 // exampleOutbox returns a pool on a temporary database that holds exampleData. In your own code,
 // use pgxpool.New instead.

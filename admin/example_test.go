@@ -88,4 +88,5 @@ func ExampleErase() {
 	}
 	// Output:
 	// events.outbox: 2 rows
+	// events.outbox_owed: 1 rows
 }

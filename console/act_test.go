@@ -94,9 +94,8 @@ func TestPassPendingEvent(t *testing.T) {
 	wantAbsent(t, page, `<li class="fail">`)
 }
 
-// The only subscriber of the unnamed group stores its failures in the event's own row, whether or
-// not a named group exists too.
-func TestActionsOnTheLoneSubscriber(t *testing.T) {
+// A row reader stores its failures in the event's own row, whether or not a named group exists too.
+func TestActionsOnARowReader(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
 	s.add(t, "Paid", retrying)

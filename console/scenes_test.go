@@ -74,7 +74,7 @@ func playWorker(t *testing.T, r *transcript) {
 	r.record(t, "Its columns", element(t, page, `class="table replicas"`), "<thead")
 	r.record(t, "Its partitions", page, `">64 `)
 
-	r.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, missing_since) VALUES ('shop/sms', 'shop', now())`)
+	r.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, since, missing_since) VALUES ('shop/sms', 'shop', now(), now())`)
 	missing := problemOf(status.ProblemMissing)
 	page = await("subscriber?name=shop/sms", missing)
 	r.record(t, "A missing subscriber", page, missing)

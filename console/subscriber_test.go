@@ -94,7 +94,7 @@ func TestSubscriberPageNamesItsReplicas(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
 	s.runWorker(t)
-	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, missing_since) VALUES ('shop/sms', 'shop', now())`)
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, since, missing_since) VALUES ('shop/sms', 'shop', now(), now())`)
 
 	wantNumbers(t, s.shows(t, "subscriber?name=shop/mail", "shop: mail"), `class="table replicas"`, "64")
 	wantAbsent(t, s.shows(t, "subscriber?name=shop/sms", problemOf(status.ProblemMissing)), `class="table replicas"`)
@@ -108,9 +108,10 @@ func TestFailuresByErrorLeadToExactlyTheirEvents(t *testing.T) {
 		nextRetry = `CASE WHEN id > 30 THEN 'infinity' ELSE now() + '1h' END`
 	)
 	for name, setup := range map[string]string{
-		"lone subscriber": `UPDATE events.outbox SET retry_count = 1, last_error = ` + lastError + `, next_retry_at = ` + nextRetry,
-		"one of two": `UPDATE events.outbox SET published_at = now();
-			INSERT INTO events.outbox_subscriber (name) VALUES ('crm');
+		"row reader": `UPDATE events.outbox SET retry_count = 1, last_error = ` + lastError + `, next_retry_at = ` + nextRetry,
+		"one of two": `UPDATE events.outbox_subscriber SET since = now();
+			INSERT INTO events.outbox_subscriber (name, since) VALUES ('crm', now());
+			INSERT INTO events.outbox_mark SELECT name, 0, ~0::bit(1024) FROM events.outbox_subscriber;
 			INSERT INTO events.outbox_owed SELECT id, s, aggregate_type, aggregate_id, false, 1, ` + lastError + `, ` + nextRetry + `
 			FROM events.outbox, unnest('{crm,mail}'::text[]) s`,
 	} {
@@ -140,7 +141,8 @@ func TestFailuresByErrorLeadToExactlyTheirEvents(t *testing.T) {
 			s.submit(t, hidden(question), `<progress value="0" max="27"`)
 			s.wantRow(t, `SELECT (count(*), bool_and(last_error LIKE 'timeout%' AND subscriber = 'mail')) FROM (
 				SELECT subscriber, last_error, next_retry_at FROM events.outbox_owed
-				UNION ALL SELECT 'mail', last_error, next_retry_at FROM events.outbox) d WHERE next_retry_at <= now()`, "(27,t)")
+				UNION ALL SELECT 'mail', last_error, next_retry_at FROM events.outbox
+				WHERE NOT EXISTS (SELECT FROM events.outbox_owed)) d WHERE next_retry_at <= now()`, "(27,t)")
 		})
 	}
 }

@@ -11,7 +11,7 @@ func TestRetrySaysThatNoSubscriberWouldBeCalled(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := open(t, nil)
-			s.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, group_name, types) VALUES ('shop/mail', 'shop', '{Paid}')")
+			s.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, group_name, types, since) VALUES ('shop/mail', 'shop', '{Paid}', now())")
 			s.add(t, "Paid", "")
 			s.add(t, "Paid", "")
 			s.db.Exec(t, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, retry_count, next_retry_at, last_error, onward)

@@ -17,11 +17,24 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
+// These are the first ids of two ranges of 20 events, which [subscribe] gives owed rows.
+const (
+	adopted   = dead + 200
+	unclaimed = settled + 1_000
+)
+
 // subscribe registers the subscribers of [owe] in a named group, and fills the other tables. They
 // have marked all published events. The events from 9,001 to 9,050 are the newest by occurred_at.
+//
+// The retry columns stay as [fill] has written them, so that one table serves the queries of the
+// mirror and those of a row reader. Some dead letters are adopted, and some events are unclaimed.
 func subscribe(t *testing.T, conn *pgx.Conn) {
 	t.Helper()
 	exec(t, conn, audit.SQL(),
+		"ALTER TABLE events.outbox_subscriber DISABLE TRIGGER outbox_hand_over_columns",
+		fmt.Sprintf(`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at)
+		SELECT id, CASE WHEN id < %[1]d THEN 'own-poller' ELSE '' END, aggregate_type, aggregate_id, false, 10, 'infinity'
+		FROM events.outbox WHERE id BETWEEN %[2]d AND %[2]d + 19 OR id BETWEEN %[1]d AND %[1]d + 19`, unclaimed, adopted),
 		`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, next_retry_at)
 		SELECT id, '', aggregate_type, aggregate_id, false, 'infinity' FROM events.outbox WHERE id <= 2000`,
 		`INSERT INTO audit.events SELECT * FROM events.outbox WHERE published_at IS NOT NULL`,
@@ -77,7 +90,6 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 	epoch := pgtype.Timestamptz{Time: time.Unix(0, 0), Valid: true}
 	sinces := []pgtype.Timestamptz{epoch}
 	recently := pgtype.Timestamptz{Time: time.Now().Add(12 * time.Hour), Valid: true}
-	server := value[pgtype.Timestamptz](t, pool.conn, "SELECT pg_postmaster_start_time()")
 	backlog := fmt.Sprintf("{[%d,%d]}", pending, end)
 	everything := fmt.Sprintf("{[1,%d]}", settled)
 
@@ -106,14 +118,23 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 			return ignored(q.EndPollersAttempts(ctx, eventsdb.EndPollersAttemptsParams{AfterID: dead - few/2, PageSize: few}))
 		}, []string{"outbox_unpublished_idx", "outbox_pkey"}, 400},
 		{"PassDeadLetters", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return q.PassDeadLetters(ctx, eventsdb.PassDeadLettersParams{Subscriber: "mail", Ids: ids(dead+100, few), Patterns: all, Before: epoch})
+			return q.PassDeadLetters(ctx, eventsdb.PassDeadLettersParams{Subscriber: "mail", Ids: ids(dead+100, few), Before: epoch})
 		}, []string{"outbox_pkey", "all of outbox_subscriber", "all of outbox_period", "all of outbox_meta"}, 150},
 		{"ReleaseWithheld", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ReleaseWithheld(ctx, ids(dead+150, few)))
 		}, []string{"outbox_pkey", "all of outbox_subscriber"}, 70},
-		{"EndRowFailures", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.EndRowFailures(ctx, ids(dead+200, few)))
-		}, []string{"outbox_pkey", "all of outbox_subscriber"}, 70},
+		{"PassDeadLetters, adopted", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.PassDeadLetters(ctx, eventsdb.PassDeadLettersParams{Subscriber: "crm", Ids: ids(adopted, few), Before: epoch})
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_subscriber", "all of outbox_period"}, 350},
+		{"EndAdopted", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.EndAdopted(ctx, ids(adopted, few)))
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "all of outbox_subscriber"}, 200},
+		{"ForgetSubscriber", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.ForgetSubscriber(ctx, ownPoller)
+		}, []string{"outbox_pkey", "outbox_owed_due_idx", "all of outbox_subscriber", "all of outbox_receipt"}, 150},
+		{"MirrorUnclaimed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.MirrorUnclaimed(ctx, eventsdb.MirrorUnclaimedParams{FromID: unclaimed, ToID: unclaimed + few - 1, EventTypes: []string{"Placed"}})
+		}, []string{"outbox_pkey", "outbox_owed_pkey"}, 100},
 		{"RecordReplayStart", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.RecordReplayStart(ctx, "mail")
 		}, []string{"outbox_owed_due_idx", "all of outbox_subscriber", "all of outbox_subscription"}, 550},
@@ -152,14 +173,6 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		{"ClearMarks", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ClearMarks(ctx, ids(9_000, few)))
 		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_mark"}, 300},
-		{"MarkRecognised", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.MarkRecognised(ctx, eventsdb.MarkRecognisedParams{Ids: ids(pending, few), Marks: make([]byte, 24*few), Server: server}))
-		}, []string{"outbox_pkey"}, 70},
-		{"MarkRecognisedRange", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.MarkRecognisedRange(ctx, eventsdb.MarkRecognisedRangeParams{
-				FirstID: pending, LastID: pending + few - 1, Marks: make([]byte, 24*few), Server: server,
-			}))
-		}, []string{"outbox_pkey"}, 10},
 		{"LockedEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.LockedEvents(ctx, eventsdb.LockedEventsParams{Ids: ids(1, few), Subscribers: mailEach}))
 		}, []string{"outbox_pkey", "outbox_owed_pkey"}, 600},
@@ -171,20 +184,20 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		}, []string{"outbox_pkey"}, 90},
 		{"ScanUnmarked, all events", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ScanUnmarked(ctx, eventsdb.ScanUnmarkedParams{
-				Names: mail, Sinces: sinces, Wanted: []string{backlog}, Ids: backlog, Most: 2000, Named: true,
+				Names: mail, Sinces: sinces, Wanted: []string{backlog}, Ids: backlog, Most: 2000,
 			}))
 		}, []string{"outbox_pkey", "outbox_mark_pkey"}, 300},
 		{"ScanUnmarked, unpublished events", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ScanUnmarked(ctx, eventsdb.ScanUnmarkedParams{
-				Names: mail, Sinces: sinces, Wanted: []string{everything}, Ids: everything, Most: 3000, Named: true, OnlyUnpublished: true,
+				Names: mail, Sinces: sinces, Wanted: []string{everything}, Ids: everything, Most: 3000, OnlyUnpublished: true,
 			}))
 		}, []string{"outbox_pkey", "outbox_mark_pkey", "outbox_dead_idx"}, 300},
 		{"NextToStamp", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.NextToStamp(ctx, eventsdb.NextToStampParams{GroupName: "shop", PageSize: few}))
 		}, []string{"outbox_unpublished_idx", "outbox_mark_pkey", "all of outbox_subscriber", "all of outbox_group"}, 30},
 		{"FinishedBlocks", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.FinishedBlocks(ctx, eventsdb.FinishedBlocksParams{GroupName: "shop", PageSize: few, MostBlocks: 100}))
-		}, []string{"outbox_pkey", "outbox_mark_pkey", "all of outbox_subscriber"}, 150},
+			return ignored(q.FinishedBlocks(ctx, eventsdb.FinishedBlocksParams{PageSize: few, MostBlocks: 100}))
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_subscriber"}, 150},
 		{"Record", func(ctx context.Context, _ *eventsdb.Queries, _ int) error {
 			return ignored(auditdb.New(pool).Record(ctx, ids(1, few)))
 		}, []string{"outbox_pkey"}, 70},
@@ -213,9 +226,6 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		{"CountAttempts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.CountAttempts(ctx, ids(1, few)))
 		}, []string{"outbox_attempt_pkey"}, 70},
-		{"PassEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.PassEvents(ctx, ids(waiting+150, few)))
-		}, []string{"outbox_pkey", "outbox_aggregate_idx", "outbox_unpublished_idx"}, 400},
 		{"PassWaitingOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{Ids: ids(pending, few), Subscribers: mailEach, Unmarked: true}))
 		}, []string{"outbox_pkey", "outbox_mark_pkey"}, 150},
@@ -244,31 +254,45 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 			return ignored(q.RequestsOf(ctx, eventsdb.RequestsOfParams{Subscribers: mail, Ids: ids(1, few), Compare: true}))
 		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_subscription_pkey", "outbox_action_pkey", "outbox_action_events_idx", "all of outbox_action"}, 400},
 		{"StoreWithdrawn", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.StoreWithdrawn(ctx, eventsdb.StoreWithdrawnParams{Ids: ids(pending, few), Subscribers: mailEach}))
+			return ignored(q.StoreWithdrawn(ctx, eventsdb.StoreWithdrawnParams{Ids: ids(settled+3_000, few), Subscribers: mailEach}))
 		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_period_pkey"}, 100},
 	}
 	onOwner := []planCase{
-		{"AnyNew, unnamed group", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.AnyNew(ctx, eventsdb.AnyNewParams{Cursor: end}))
-		}, []string{"outbox_unpublished_idx"}, 10},
-		{"AnyNew, named group", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.AnyNew(ctx, eventsdb.AnyNewParams{Named: true, Cursor: end}))
+		{"AnyNew", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.AnyNew(ctx, end))
 		}, []string{"outbox_pkey"}, 10},
-		{"RecallRetries", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return q.RecallRetries(ctx, eventsdb.RecallRetriesParams{Ids: ids(waiting+200, few), RetryCounts: ones})
-		}, []string{"outbox_pkey"}, 300},
 		{"RecallOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.RecallOwed(ctx, eventsdb.RecallOwedParams{Subscriber: "mail", Ids: ids(1, few), RetryCounts: ones})
-		}, []string{"outbox_owed_pkey"}, 400},
-		{"HurryRetries", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.HurryRetries(ctx, few))
-		}, []string{"outbox_retry_due_idx", "outbox_pkey"}, 150},
+		}, []string{"outbox_owed_pkey", "outbox_pkey"}, 400},
 		{"HurryOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.HurryOwed(ctx, eventsdb.HurryOwedParams{Subscriber: "mail", PageSize: few}))
-		}, []string{"outbox_owed_due_idx", "outbox_owed_pkey"}, 350},
+		}, []string{"outbox_owed_due_idx", "outbox_owed_pkey", "outbox_pkey"}, 350 + 4*few}, // it locks each event
 	}
 
 	s.check(t, pool, "pool", onPool...)
 	s.check(t, tuned, "operator, tuned", afterTuneLookups...)
 	s.check(t, ownerSession(t, d), "owner", onOwner...)
+	checkMirrorCost(t, d)
+
+	exec(t, pool.conn, pollerRuns)
+	s.check(t, tuned, "operator, tuned, beside a row reader", planCase{"PassEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.PassEvents(ctx, ids(waiting+150, few)))
+	}, []string{"outbox_pkey", "outbox_aggregate_idx", "outbox_unpublished_idx", "all of outbox_subscriber"}, 400})
+}
+
+// checkMirrorCost counts the pages that one failure costs, because EXPLAIN does not show the plans
+// inside a trigger. The session is new, so the counters hold nothing else.
+func checkMirrorCost(t *testing.T, d *pgtest.DB) {
+	t.Helper()
+	conn := d.Connect(t)
+	exec(t, conn, "BEGIN", owes("mail", settled+2_000, retry))
+	pages := value[map[string]int](t, conn, `SELECT json_object_agg(relname, pg_stat_get_xact_blocks_fetched(oid))
+		FROM pg_class WHERE relnamespace = 'events'::regnamespace`)
+	wantColumns(t, conn, settled+2_000, "retry 2 (old)")
+	exec(t, conn, "ROLLBACK")
+	for relation, n := range pages {
+		if n > 50 {
+			t.Errorf("one failure and its mirror read %d pages of %s, want at most 50", n, relation)
+		}
+	}
 }

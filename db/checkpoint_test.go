@@ -16,27 +16,26 @@ import (
 func TestSweep(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
+	exec(t, d.Pool, subscribes(mail))
 	pending := add(t, d.Pool, 1, "occurred_at = 'infinity'")
-	due := add(t, d.Pool, 2, isDue)
+	addOwed(t, d.Pool, 2, isDue)
 	behindDue := add(t, d.Pool, 2, isPending)
-	waiting := add(t, d.Pool, 3, isWaiting)
+	waiting := addOwed(t, d.Pool, 3, isWaiting)
 	behindWaiting := add(t, d.Pool, 3, isPending)
-	dead := add(t, d.Pool, 4, isDead)
+	addOwed(t, d.Pool, 4, isDead)
 	behindDead := add(t, d.Pool, 4, isPending)
-	add(t, d.Pool, 5, isPublished)
+	exec(t, d.Pool, hasMarked(mail, add(t, d.Pool, 5, isPending)))
+	published := add(t, d.Pool, 5, isPublished)
 	add(t, d.Pool, 6, "id = -1") // an id that did not come from the sequence
 
 	var reached int64 // the id at which the scan stopped, or lowest if it finished
 	sweep := func(after, upTo int64, most int32, holdBack bool) (ids []int64) {
 		t.Helper()
-		p := eventsdb.SweepParams{KnownIds: "{}", AfterID: after, UpTo: upTo, Most: most, HoldBack: holdBack}
+		p := eventsdb.SweepParams{Subscriber: mail, KnownIds: "{}", AfterID: after, UpTo: upTo, Most: most, HoldBack: holdBack}
 		rows := must(eventsdb.New(d.Pool).Sweep(t.Context(), p))(t)
 		reached = rows[0].ID
 		for _, r := range rows[1:] {
 			ids = append(ids, r.ID)
-			if r.Retry != (r.ID == due) {
-				t.Errorf("event %d: a retry: %t", r.ID, r.Retry)
-			}
 		}
 		slices.Sort(ids)
 		return ids
@@ -45,15 +44,15 @@ func TestSweep(t *testing.T) {
 		lowest  = math.MinInt64 + 1
 		highest = math.MaxInt64
 	)
-	equal(t, "what could be handled now", sweep(lowest, highest, 100, true), []int64{-1, pending, due, behindDead})
-	equal(t, "the same without blocking", sweep(lowest, highest, 100, false), []int64{-1, pending, due, behindDue, behindWaiting, behindDead})
-	equal(t, "up to nothing", sweep(lowest, 0, 100, true), []int64{-1})
-	equal(t, "after the first, up to the second", sweep(pending, due, 100, true), []int64{due})
-	equal(t, "of a range without any", sweep(due, waiting, 100, true), nil)
-	equal(t, "from above the watermark", sweep(highest, due, 100, true), nil)
+	equal(t, "what could be handled now", sweep(lowest, highest, 1000, true), []int64{-1, pending, behindDead, published})
+	equal(t, "the same without blocking", sweep(lowest, highest, 1000, false), []int64{-1, pending, behindDue, behindWaiting, behindDead, published})
+	equal(t, "up to nothing", sweep(lowest, 0, 1000, true), []int64{-1})
+	equal(t, "after the first, up to the second", sweep(pending, behindDead, 1000, true), []int64{behindDead})
+	equal(t, "of a range without any", sweep(pending, waiting, 1000, true), nil)
+	equal(t, "from above the watermark", sweep(highest, waiting, 1000, true), nil)
 	equal(t, "the end of that", []int64{reached}, []int64{lowest})
-	equal(t, "four rows", sweep(due, highest, 4, true), nil)
-	equal(t, "the end of four rows", []int64{reached}, []int64{dead})
+	equal(t, "a scan that ends with its first block", sweep(lowest, highest, 4, true), []int64{-1})
+	equal(t, "the end of that block", []int64{reached}, []int64{-1})
 }
 
 // However a checkpoint is advanced, it keeps every unmarked event and all ids above its anchor.
@@ -64,11 +63,11 @@ func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
 	conn := d.Connect(t)
 	places := []int64{-1025, -1, 1, 2, 1023, 1024, 1025, 5000, 1 << 40, 1<<40 + 1, math.MaxInt64 - 1, math.MaxInt64}
 	rapid.Check(t, func(r *rapid.T) {
-		group := rapid.SampledFrom([]string{"", "shop"}).Draw(r, "group")
+		rowReader := rapid.Bool().Draw(r, "row reader") // Workers of schema 28 advance those.
 		var b pgx.Batch
 		b.Queue("DELETE FROM events.outbox_subscriber")
 		b.Queue("DELETE FROM events.outbox")
-		b.Queue("INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('mail', $1, CASE $1 WHEN '' THEN 'infinity' ELSE '2020-01-01' END::timestamptz)", group)
+		b.Queue("INSERT INTO events.outbox_subscriber (name, since) VALUES ('mail', CASE WHEN $1 THEN 'infinity' ELSE '2020-01-01' END::timestamptz)", rowReader)
 		var unmarked []int64
 		for _, id := range places {
 			state := rapid.SampledFrom([]string{"missing", "pending", "bit", "published", "earlier", "dead"}).Draw(r, fmt.Sprint(id))
@@ -79,7 +78,7 @@ func TestCheckpointKeepsUnmarkedEvents(t *testing.T) {
 				b.Queue(`INSERT INTO events.outbox_mark AS m VALUES ('mail', $1, set_bit(0::bit(1024), $2, 1))
 					ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits`, id>>10, id&1023)
 			}
-			if state == "pending" || group != "" && (state == "published" || state == "dead") {
+			if state == "pending" || !rowReader && (state == "published" || state == "dead") {
 				unmarked = append(unmarked, id)
 			}
 		}

@@ -13,6 +13,7 @@ func TestComplete(t *testing.T) {
 	t.Parallel()
 	d := exampleDatabase(t)
 	exec(t, d.Pool, subscribes(crm), subscribes(legacy))
+	rowReader := subscriberHas(legacy, readsRows)
 	marked := hasMarked(mail, theEvent)
 	published := eventHas(theEvent, isPublished)
 	fetchedAt := func(seconds int64) string { return fmt.Sprintf("SET LOCAL outbox.occurred_at = '%d000000'", seconds) }
@@ -27,9 +28,10 @@ func TestComplete(t *testing.T) {
 		{"a marked event", mail, given{marked}, "false"},
 		{"another subscriber has handled it", mail, given{hasReceipt(crm, theEvent), hasMarked(crm, theEvent)}, "true"},
 		{"other events are marked", mail, given{hasMarked(mail, sameBit), hasMarked(mail, laterEvent)}, "true"},
-		{"a named group ignores published_at", mail, given{published}, "true"},
-		{"a pending event in the unnamed group", legacy, nil, "true"},
-		{"a published event in the unnamed group", legacy, given{published}, "false"},
+		{"a published event", mail, given{published}, "true"},
+		{"a published event in the unnamed group", legacy, given{published}, "true"},
+		{"a row reader's pending event", legacy, given{rowReader}, "true"},
+		{"a row reader's published event", legacy, given{rowReader, published}, "false"},
 
 		{"a retry", mail, given{marked, owes(mail, theEvent, retry)}, "true"},
 		{"a dead letter", mail, given{marked, owes(mail, theEvent, deadLetter)}, "false"},
@@ -70,7 +72,7 @@ func TestComplete(t *testing.T) {
 func TestUnsettledReceipts(t *testing.T) {
 	t.Parallel()
 	d := exampleDatabase(t)
-	exec(t, d.Pool, subscribes(crm), subscribes(legacy), hasReceipt(mail, theEvent), hasReceipt(legacy, theEvent))
+	exec(t, d.Pool, subscribes(crm), hasReceipt(mail, theEvent))
 	for _, c := range []struct {
 		name       string
 		subscriber string
@@ -78,7 +80,6 @@ func TestUnsettledReceipts(t *testing.T) {
 		want       bool
 	}{
 		{"a receipt", mail, nil, true},
-		{"a receipt in the unnamed group", legacy, nil, true},
 		{"only others have receipts", crm, nil, false},
 		{"a type that the subscriber does not want", mail, given{subscriberHas(mail, otherTypes)}, false},
 		{"an excluded type", mail, given{subscriberHas(mail, otherTypes), eventHas(theEvent, "event_type = 'Paid'")}, false},
@@ -86,8 +87,7 @@ func TestUnsettledReceipts(t *testing.T) {
 		{"a dead letter", mail, given{owes(mail, theEvent, deadLetter)}, false},
 		{"a replay", mail, given{owes(mail, theEvent, replay)}, false},
 		{"other dead letters", mail, given{owes(crm, theEvent, deadLetter), owes(mail, laterEvent, deadLetter)}, true},
-		{"a dead letter in the event's row", legacy, given{eventHas(theEvent, isDead)}, false},
-		{"a named group ignores the event's row", mail, given{eventHas(theEvent, isDead)}, true},
+		{"the retry columns do not count", mail, given{eventHas(theEvent, isDead)}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			params := eventsdb.UnsettledReceiptsParams{Subscriber: c.subscriber, Excluded: []string{"Paid"}}

@@ -14,7 +14,7 @@ func checkDeadRowsPlans(t *testing.T, s *planChecker) {
 	d := pgtest.Database(t)
 	conn := d.Connect(t)
 	fill(t, conn, 0)
-	exec(t, conn, "INSERT INTO events.outbox_subscriber (name, patterns) VALUES ('lone', '{%}'), ('typed', '{Pla%}')",
+	exec(t, conn, "INSERT INTO events.outbox_subscriber (name, patterns) VALUES ('all', '{%}'), ('typed', '{Pla%}')",
 		"INSERT INTO events.outbox_mark SELECT 'typed', i, 0::bit(1024) FROM generate_series(0, 2000) i")
 	count := func(subscriber string, deadRows int64, pages int) planCase {
 		params := eventsdb.CountDeadRowsBySubscriberParams{DeadRows: deadRows, Subscribers: []string{subscriber}}
@@ -25,7 +25,7 @@ func checkDeadRowsPlans(t *testing.T, s *planChecker) {
 	operator := poolSession(t, d, "force_custom_plan")
 	operator.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
 	for _, statistics := range []string{"no statistics", "good statistics"} {
-		s.check(t, operator, statistics, count("lone", 10_000, 10), count("typed", 50, 300))
+		s.check(t, operator, statistics, count("all", 10_000, 10), count("typed", 50, 300))
 		exec(t, conn, "ANALYZE events.outbox, events.outbox_mark")
 	}
 }

@@ -18,7 +18,7 @@ const (
 
 var (
 	deleteTheEvent = fmt.Sprintf("DELETE FROM events.outbox WHERE id = %d", theEvent)
-	legacyRuns     = subscriberHas(legacy, "since = 'infinity'") // as a worker registers it
+	rowReaderRuns  = subscribes(legacy) + ";" + subscriberHas(legacy, readsRows)
 	oneDay         = (24 * time.Hour).Microseconds()
 )
 
@@ -53,7 +53,8 @@ func TestDeletePublishedEvent(t *testing.T) {
 	}{
 		{"everyone has processed it", nil, "deleted"},
 		{"there are no subscribers", given{forget(mail)}, "deleted"},
-		{"the unnamed group needs no bit", given{subscribes(legacy), legacyRuns}, "deleted"},
+		{"a row reader needs no bit", given{rowReaderRuns}, "deleted"},
+		{"the unnamed group lags", given{subscribes(legacy)}, "published"},
 		{"it is missing from the unnamed group", given{subscribes(legacy), missing("2000-01-01")}, "published"},
 		{"the same without any named group", given{subscribes(legacy), missing("2000-01-01"), forget(mail)}, "published"},
 		{"it went missing afterwards", given{subscribes(legacy), missing("2002-01-01")}, "deleted"},
@@ -101,7 +102,7 @@ func TestDeletePublishedEvent(t *testing.T) {
 func TestDeleteUnpublishedEvent(t *testing.T) {
 	t.Parallel()
 	d := exampleDatabase(t)
-	exec(t, d.Pool, subscribes(legacy), legacyRuns)
+	exec(t, d.Pool, rowReaderRuns)
 	marked := hasMarked(mail, theEvent)
 	dead := eventHas(theEvent, isDead)
 	for _, c := range []struct {
@@ -109,14 +110,14 @@ func TestDeleteUnpublishedEvent(t *testing.T) {
 		given given
 		want  string
 	}{
-		{"a named group waits for it", nil, "unpublished"},
-		{"a named group retries it", given{marked, owes(mail, theEvent, retry)}, "unpublished"},
+		{"a subscriber waits for it", nil, "unpublished"},
+		{"a subscriber retries it", given{marked, owes(mail, theEvent, retry)}, "unpublished"},
 		{"an erasure deletes it anyway", given{erasing}, "deleted"},
-		{"only the unnamed group waits for it", given{marked}, "deleted"},
-		{"only the unnamed group retries it", given{marked, owes(legacy, theEvent, retry)}, "deleted"},
+		{"only a row reader waits for it", given{marked}, "deleted"},
+		{"a row reader has an owed row for it", given{marked, owes(legacy, theEvent, retry)}, "unpublished"},
 		{"nobody else needs a dead letter", given{marked, dead}, "deleted"},
-		{"a named group waits for a dead letter", given{dead}, "published"},
-		{"a dead letter is owed in the unnamed group", given{marked, dead, owes(legacy, theEvent, retry)}, "published"},
+		{"a subscriber waits for a dead letter", given{dead}, "published"},
+		{"a dead letter is owed to a row reader", given{marked, dead, owes(legacy, theEvent, retry)}, "published"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tx := begin(t, d, append(c.given, deleteTheEvent)...)

@@ -31,6 +31,8 @@ const (
 	legacy = "legacy" // belongs to the unnamed group
 	nobody = ""       // has the dead letters of events without a subscriber
 
+	ownPoller = "own-poller" // a row reader; once it is retired, it has the adopted dead letters
+
 	token int64 = 7 // the registration with which the worker has fetched the events
 )
 
@@ -46,6 +48,7 @@ const (
 const (
 	goneMissing = "missing_since = now()"
 	otherTypes  = "patterns = '{Paid}'"
+	readsRows   = "since = 'infinity'" // as a worker of schema 28 without a group leaves it
 )
 
 // given lists the statements that set up an example.
@@ -89,6 +92,9 @@ func subscribes(name string) string {
 		VALUES ('%s', '%s', '{Placed}', '{Placed}', '{Placed}', '-infinity')`, name, group)
 }
 
+// pollerRuns registers the service's own poller, as an adoption does.
+const pollerRuns = "INSERT INTO events.outbox_subscriber (name) VALUES ('" + ownPoller + "')"
+
 func forget(name string) string {
 	return fmt.Sprintf("DELETE FROM events.outbox_subscriber WHERE name = '%s'", name)
 }
@@ -110,6 +116,10 @@ func owes(name string, id int64, set string) string {
 	return fmt.Sprintf(`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 		SELECT id, '%s', aggregate_type, aggregate_id, false FROM events.outbox WHERE id = %d;
 		UPDATE events.outbox_owed SET %s WHERE subscriber = '%[1]s' AND outbox_id = %[2]d`, name, id, set)
+}
+
+func owesNothing(name string) string {
+	return fmt.Sprintf("DELETE FROM events.outbox_owed WHERE subscriber = '%s'", name)
 }
 
 func hasReceipt(name string, id int64) string {

@@ -38,12 +38,10 @@ func TestWritesAreFenced(t *testing.T) {
 		{"a neighbour is deleted", forget(crm), fenced},
 		{"a neighbour returns", subscriberHas(gone, "missing_since = NULL"), fenced},
 	} {
-		for query, write := range successWriters {
-			t.Run(query+": "+c.name, func(t *testing.T) {
-				_, err := write(t.Context(), eventsdb.New(begin(t, d, c.change)), params)
-				wantSQLState(t, err, c.want, c.name)
-			})
-		}
+		t.Run("Settle: "+c.name, func(t *testing.T) {
+			_, err := eventsdb.New(begin(t, d, c.change)).Settle(t.Context(), params)
+			wantSQLState(t, err, c.want, c.name)
+		})
 		t.Run("a handler's commit: "+c.name, func(t *testing.T) {
 			tx := begin(t, d, fmt.Sprintf("SET LOCAL outbox.registration = %d", token), hasReceipt(mail, theEvent), c.change)
 			_, err := tx.Exec(t.Context(), runCommitTriggers)
@@ -57,6 +55,7 @@ func TestWritesAreFenced(t *testing.T) {
 	})
 }
 
+// Only a worker of schema 28 writes without having a subscriber.
 func TestFenceOfAWorkerWithoutSubscribers(t *testing.T) {
 	t.Parallel()
 	d := exampleDatabase(t)
@@ -71,7 +70,7 @@ func TestFenceOfAWorkerWithoutSubscribers(t *testing.T) {
 		{"no worker has registered its subscriber", given{subscribes(legacy), subscriberHas(legacy, "types = NULL")}, passes},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			err := eventsdb.New(begin(t, d, c.given...)).Fence(t.Context(), eventsdb.FenceParams{})
+			_, err := begin(t, d, c.given...).Exec(t.Context(), "SELECT events.outbox_fence('', 0)")
 			wantSQLState(t, err, c.want, c.name)
 		})
 	}

@@ -22,16 +22,15 @@ func TestFreshPlans(t *testing.T) {
 	scans := func() int64 {
 		return value[int64](t, conn, "SELECT seq_scan FROM pg_stat_xact_user_tables WHERE relid = 'events.outbox'::regclass")
 	}
-	prepared := eventsdb.New(conn)
-	fresh := eventsdb.New(pgsession.FreshPlans(conn))
+	publish := func(db eventsdb.DBTX, ids ...int64) {
+		must(db.Exec(t.Context(), "UPDATE events.outbox SET published_at = now() WHERE id = ANY ((SELECT $1::bigint[])::bigint[])", ids))(t)
+	}
+	fresh := pgsession.FreshPlans(conn)
 
 	// Run the statement often enough for PostgreSQL to cache a plan, while the table has one page.
 	for range 10 {
-		for _, q := range []*eventsdb.Queries{prepared, fresh} {
-			if err := q.MarkPublishedBatch(t.Context(), eventsdb.MarkPublishedBatchParams{Ids: []int64{insert(1)}}); err != nil {
-				t.Fatal(err)
-			}
-		}
+		publish(conn, insert(1))
+		publish(fresh, insert(1))
 	}
 	last := insert(20_000)
 
@@ -39,16 +38,14 @@ func TestFreshPlans(t *testing.T) {
 	defer exec(t, conn, "ROLLBACK")
 	for _, c := range []struct {
 		name  string
-		q     *eventsdb.Queries
+		db    eventsdb.DBTX
 		scans bool
 	}{
-		{"a prepared statement keeps reading the whole table", prepared, true},
+		{"a prepared statement keeps reading the whole table", conn, true},
 		{"a fresh plan reads the index", fresh, false},
 	} {
 		before := scans()
-		if err := c.q.MarkPublishedBatch(t.Context(), eventsdb.MarkPublishedBatchParams{Ids: []int64{last, last - 1}}); err != nil {
-			t.Fatal(err)
-		}
+		publish(c.db, last, last-1)
 		if scanned := scans() > before; scanned != c.scans {
 			t.Errorf("read the whole table = %t, want %t: %s", scanned, c.scans, c.name)
 		}

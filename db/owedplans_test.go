@@ -11,42 +11,42 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// checkReaderPlans explains the queries of a subscriber in a named group. The subscriber has 30,000
-// marked events, 10,000 pending events and 20,000 owed rows, half of them onward. The test runs
-// with the statistics of empty tables, and again with fresh ones.
+// checkReaderPlans explains the queries of a subscriber with 30,000 marked events, 10,000 pending
+// events and 20,000 owed rows, half of them onward. The test runs with the statistics of empty
+// tables, and again with fresh ones.
 func checkReaderPlans(t *testing.T, s *planChecker) {
 	const name = "shop/mail"
 	names := []string{name}
 	all := []string{"%"}
 	cases := []planCase{
 		{"UnmarkedSpans", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscribers: names, Named: true, FromIds: []int64{1}, Most: 100}))
+			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscribers: names, FromIds: []int64{1}, Most: 100}))
 		}, nil, 50},
 		{"FetchPage", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.FetchPage(ctx, eventsdb.FetchPageParams{
-				Named: true, Patterns: all, Blockable: names, GapsFrom: ids(1, 10), GapsTo: ids(1, 10), SpansFrom: []int64{30_001}, SpansTo: []int64{end}, PageSize: 50,
+				Patterns: all, Blockable: names, GapsFrom: ids(1, 10), GapsTo: ids(1, 10), SpansFrom: []int64{30_001}, SpansTo: []int64{end}, PageSize: 50,
 			}))
 		}, []string{"outbox_pkey", "outbox_owed_aggregate_idx"}, 300},
 		{"FetchDue", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{
 				KnownIds:   "{}",
-				Subscriber: name, Named: true, AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, PageSize: 100,
+				Subscriber: name, AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, PageSize: 100,
 			}))
 		}, []string{"outbox_owed_due_idx"}, 250},
 		{"ReloadLanes", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ReloadLanes(ctx, eventsdb.ReloadLanesParams{
-				Subscriber: name, Named: true, Patterns: all, HoldBack: true, PerLane: 17,
+				Subscriber: name, Patterns: all, HoldBack: true, PerLane: 17,
 				AggregateTypes: slices.Repeat([]string{"order"}, 10), AggregateIds: uuids(10), FromIds: make([]int64, 10),
 			}))
 		}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 700},
 		{"Sweep", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.Sweep(ctx, eventsdb.SweepParams{KnownIds: "{}", Subscriber: name, Named: true, HoldBack: true, AfterID: 29_950, UpTo: 30_050, Most: 100}))
+			return ignored(q.Sweep(ctx, eventsdb.SweepParams{KnownIds: "{}", Subscriber: name, HoldBack: true, AfterID: 29_950, UpTo: 30_050, Most: 100}))
 		}, []string{"outbox_pkey", "outbox_owed_aggregate_idx"}, 500},
 		{"DueScanned", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.DueScanned(ctx, eventsdb.DueScannedParams{Names: names, Named: true}))
+			return ignored(q.DueScanned(ctx, eventsdb.DueScannedParams{Names: names}))
 		}, []string{"outbox_owed_due_idx"}, 50},
 		{"ReaderStates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names, Named: true}))
+			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names}))
 		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_meta_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},
 		{"UnreadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.UnreadEvents(ctx, eventsdb.UnreadEventsParams{Subscriber: name, AfterID: 29_950, Included: all, Excluded: []string{}, PageSize: 100}))

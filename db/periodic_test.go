@@ -30,15 +30,15 @@ func (queries periodicQueries) requireCheap(t *testing.T, session *explainer, si
 	}
 }
 
-// outboxWithDeadLetters has three dead letters, and the subscriber "mail" in the given group.
-func outboxWithDeadLetters(t *testing.T, group string) (*pgtest.DB, *pgx.Conn) {
+// outboxWithDeadLetters has three dead letters, and the subscriber "mail".
+func outboxWithDeadLetters(t *testing.T) (*pgtest.DB, *pgx.Conn) {
 	d := pgtest.Database(t)
 	conn := d.Connect(t)
 	exec(t, conn, "ALTER TABLE events.outbox SET (autovacuum_enabled = off)",
-		fmt.Sprintf("INSERT INTO events.outbox_subscriber (name, group_name, types, patterns) VALUES ('mail', '%s', '{*}', '{%%}')", group),
+		"INSERT INTO events.outbox_subscriber (name, types, since) VALUES ('mail', '{*}', '-infinity')",
 		"INSERT INTO events.outbox_mark SELECT 'mail', i, ~0::bit(1024) FROM generate_series(0, 80) i")
 	for i := range 3 {
-		add(t, d.Pool, byte(i), isDead)
+		exec(t, conn, owes("mail", add(t, conn, byte(i), isPending), isDead))
 	}
 	return d, conn
 }
@@ -56,30 +56,29 @@ func deliverBacklog(t *testing.T, conn *pgx.Conn, n int) (last int64) {
 }
 
 // loopQueries are the periodic queries of the fetch loop, with its cursor at the id last.
-func loopQueries(ctx context.Context, group string, last int64) periodicQueries {
-	named := group != ""
+func loopQueries(ctx context.Context, last int64) periodicQueries {
 	return periodicQueries{
 		"ReaderStates": func(q *eventsdb.Queries) error {
-			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: []string{"mail"}, Named: named}))
+			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: []string{"mail"}}))
 		},
 		"Sweep": func(q *eventsdb.Queries) error {
-			return ignored(q.Sweep(ctx, eventsdb.SweepParams{KnownIds: "{}", Subscriber: "mail", Named: named, UpTo: last, Most: 1000, HoldBack: true}))
+			return ignored(q.Sweep(ctx, eventsdb.SweepParams{KnownIds: "{}", Subscriber: "mail", UpTo: last, Most: 1000, HoldBack: true}))
 		},
 		"UnmarkedSpans": func(q *eventsdb.Queries) error {
-			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscribers: []string{"mail"}, Named: named, FromIds: []int64{4}, Most: 2000}))
+			return ignored(q.UnmarkedSpans(ctx, eventsdb.UnmarkedSpansParams{Subscribers: []string{"mail"}, FromIds: []int64{4}, Most: 2000}))
 		},
 		"AnyNew": func(q *eventsdb.Queries) error {
-			return ignored(q.AnyNew(ctx, eventsdb.AnyNewParams{Named: named, Cursor: last}))
+			return ignored(q.AnyNew(ctx, last))
 		},
 		"DueScanned": func(q *eventsdb.Queries) error {
-			return ignored(q.DueScanned(ctx, eventsdb.DueScannedParams{Names: []string{"mail"}, Named: named}))
+			return ignored(q.DueScanned(ctx, eventsdb.DueScannedParams{Names: []string{"mail"}}))
 		},
 		"FetchNew": func(q *eventsdb.Queries) error {
 			return ignored(q.FetchNew(ctx, eventsdb.FetchNewParams{Cursor: last, PageSize: 100}))
 		},
 		"FetchDue": func(q *eventsdb.Queries) error {
 			start := pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}
-			return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{KnownIds: "{}", AfterTime: start, PageSize: 100}))
+			return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{Subscriber: "mail", KnownIds: "{}", AfterTime: start, PageSize: 100}))
 		},
 	}
 }
@@ -88,46 +87,39 @@ func loopQueries(ctx context.Context, group string, last int64) periodicQueries 
 // The planner is then tempted to read all events through outbox_pkey.
 func TestPeriodicPlansAfterABacklog(t *testing.T) {
 	t.Parallel()
-	for _, group := range []string{"", "shop"} {
-		ctx := t.Context()
-		d, conn := outboxWithDeadLetters(t, group)
-		for _, backlog := range []int{5_000, 15_000, 20_000} {
-			last := deliverBacklog(t, conn, backlog)
-			exec(t, conn, "VACUUM ANALYZE events.outbox")
-			situation := fmt.Sprintf("group %q, %d events", group, last)
-			loopQueries(ctx, group, last).requireCheap(t, ownerSession(t, d), situation)
+	ctx := t.Context()
+	d, conn := outboxWithDeadLetters(t)
+	for _, backlog := range []int{5_000, 15_000, 20_000} {
+		last := deliverBacklog(t, conn, backlog)
+		exec(t, conn, "VACUUM ANALYZE events.outbox")
+		situation := fmt.Sprintf("%d events", last)
+		loopQueries(ctx, last).requireCheap(t, ownerSession(t, d), situation)
 
-			pool := poolSession(t, d, "force_custom_plan")
-			periodicQueries{
-				"CheckCheckpoint": func(q *eventsdb.Queries) error {
-					return ignored(q.CheckCheckpoint(ctx, eventsdb.CheckCheckpointParams{Subscriber: "mail", Sequence: sequence, Most: 200}))
-				},
-				"NextToStamp": func(q *eventsdb.Queries) error {
-					return ignored(q.NextToStamp(ctx, eventsdb.NextToStampParams{FromID: math.MinInt64 + 1, GroupName: group, PageSize: 10_000}))
-				},
-				"FinishedBlocks": func(q *eventsdb.Queries) error {
-					return ignored(q.FinishedBlocks(ctx, eventsdb.FinishedBlocksParams{GroupName: group, PageSize: 10_000, MostBlocks: 100}))
-				},
-				"Stamp": func(q *eventsdb.Queries) error {
-					return ignored(q.Stamp(ctx, eventsdb.StampParams{FromID: 1024, ToID: 2047, GroupName: group}))
-				},
-				"Publishers": func(q *eventsdb.Queries) error { return ignored(q.Publishers(ctx, sequence)) },
-				"Anchors":    func(q *eventsdb.Queries) error { return ignored(q.Anchors(ctx, []string{"mail"})) },
-				"MoveDue":    func(q *eventsdb.Queries) error { return ignored(q.MoveDue(ctx, eventsdb.MoveDueParams{Most: 1000})) },
-			}.requireCheap(t, pool, situation)
+		pool := poolSession(t, d, "force_custom_plan")
+		periodicQueries{
+			"CheckCheckpoint": func(q *eventsdb.Queries) error {
+				return ignored(q.CheckCheckpoint(ctx, eventsdb.CheckCheckpointParams{Subscriber: "mail", Sequence: sequence, Most: 200}))
+			},
+			"NextToStamp": func(q *eventsdb.Queries) error {
+				return ignored(q.NextToStamp(ctx, eventsdb.NextToStampParams{FromID: math.MinInt64 + 1, PageSize: 10_000}))
+			},
+			"FinishedBlocks": func(q *eventsdb.Queries) error {
+				return ignored(q.FinishedBlocks(ctx, eventsdb.FinishedBlocksParams{PageSize: 10_000, MostBlocks: 100}))
+			},
+			"Stamp": func(q *eventsdb.Queries) error {
+				return ignored(q.Stamp(ctx, eventsdb.StampParams{FromID: 1024, ToID: 2047}))
+			},
+			"Publishers": func(q *eventsdb.Queries) error { return ignored(q.Publishers(ctx, sequence)) },
+			"Anchors":    func(q *eventsdb.Queries) error { return ignored(q.Anchors(ctx, []string{"mail"})) },
+			"MoveDue":    func(q *eventsdb.Queries) error { return ignored(q.MoveDue(ctx, eventsdb.MoveDueParams{Most: 1000})) },
+		}.requireCheap(t, pool, situation)
 
-			pool.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
-			periodicQueries{
-				"LookOldest": func(q *eventsdb.Queries) error {
-					return match("unpublished", func(*eventsdb.LookOldestParams) {})(ctx, q, 0)
-				},
-			}.requireCheap(t, pool, situation)
-
-			if group == "" { // Without a checkpoint, the unnamed group still reads only unpublished events.
-				exec(t, conn, "UPDATE events.outbox_subscriber SET unread = '{(,)}', anchor_id = NULL")
-				loopQueries(ctx, group, 3).requireCheap(t, ownerSession(t, d), situation+", no checkpoint")
-			}
-		}
+		pool.tune = func(ctx context.Context, q *eventsdb.Queries) error { return q.TuneLookups(ctx) }
+		periodicQueries{
+			"LookOldest": func(q *eventsdb.Queries) error {
+				return match("unpublished", func(*eventsdb.LookOldestParams) {})(ctx, q, 0)
+			},
+		}.requireCheap(t, pool, situation)
 	}
 }
 
@@ -135,12 +127,10 @@ func TestPeriodicPlansAfterABacklog(t *testing.T) {
 // them, because new events wait for its statements.
 func TestLoopIgnoresOldRowVersions(t *testing.T) {
 	t.Parallel()
-	for _, group := range []string{"", "shop"} {
-		d, conn := outboxWithDeadLetters(t, group)
-		exec(t, d.Connect(t), "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT 1")
-		last := deliverBacklog(t, conn, 15_000)
-		loopQueries(t.Context(), group, last).requireCheap(t, ownerSession(t, d), fmt.Sprintf("group %q", group))
-	}
+	d, conn := outboxWithDeadLetters(t)
+	exec(t, d.Connect(t), "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT 1")
+	last := deliverBacklog(t, conn, 15_000)
+	loopQueries(t.Context(), last).requireCheap(t, ownerSession(t, d), "behind an old snapshot")
 }
 
 // decoded reads a result that is JSON.
@@ -159,7 +149,7 @@ func TestActivePeers(t *testing.T) {
 			ActivePeers int64 `json:"active_peers"`
 		}
 	}
-	d, conn := outboxWithDeadLetters(t, "")
+	d, conn := outboxWithDeadLetters(t)
 	peer := d.Connect(t)
 	p := eventsdb.ReaderStatesParams{Names: []string{"mail"}, Peers: []int32{int32(peer.PgConn().PID()), math.MaxInt32}}
 	for _, step := range []struct {
@@ -186,11 +176,11 @@ func TestActivePeers(t *testing.T) {
 // A restore loads the events before it builds their key, and must wait for running statements.
 func TestReaderStatesWithoutAKey(t *testing.T) {
 	t.Parallel()
-	_, conn := outboxWithDeadLetters(t, "shop")
+	_, conn := outboxWithDeadLetters(t)
 	deliverBacklog(t, conn, 10)
 	exec(t, conn, "ALTER TABLE events.outbox DROP CONSTRAINT outbox_pkey CASCADE")
 	scans := tableScans(t, conn, func(q *eventsdb.Queries) error {
-		return ignored(q.ReaderStates(t.Context(), eventsdb.ReaderStatesParams{Names: []string{"mail"}, Named: true}))
+		return ignored(q.ReaderStates(t.Context(), eventsdb.ReaderStatesParams{Names: []string{"mail"}}))
 	})
 	if scans > 2 {
 		t.Errorf("the table was scanned %d times, want once for the checkpoint and once for later events", scans)
@@ -215,7 +205,7 @@ func tableScans(t *testing.T, conn *pgx.Conn, query func(*eventsdb.Queries) erro
 func TestKeptPlansAfterABurst(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	_, conn := outboxWithDeadLetters(t, "")
+	_, conn := outboxWithDeadLetters(t)
 	deliverBacklog(t, conn, 10)
 	exec(t, conn, "ANALYZE events.outbox")
 	queries := periodicQueries{

@@ -93,46 +93,38 @@ var ownerCases = []planCase{
 	{"FetchPage", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchPage(ctx, eventsdb.FetchPageParams{
 			GapsFrom: ids(pending, 20), GapsTo: ids(pending, 20), SpansFrom: []int64{pending + 100}, SpansTo: []int64{end},
-			RowBytes: 1 << 20, PageSize: 50, Readers: 1, Blockable: []string{"only"},
+			RowBytes: 1 << 20, PageSize: 50, Readers: 1, Blockable: []string{"crm"},
 		}))
-	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_unpublished_idx"}, 550},
+	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 550},
 	{"FetchNew", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchNew(ctx, eventsdb.FetchNewParams{Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
-	}, []string{"outbox_unpublished_idx"}, 100},
+	}, []string{"outbox_pkey"}, 100},
 	{"FetchNewAndLate", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchNewAndLate(ctx, eventsdb.FetchNewAndLateParams{LateIds: ids(pending, 20), Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50}))
-	}, []string{"outbox_unpublished_idx", "outbox_pkey"}, 200},
-	{"FetchNewAndLateOfGroup", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.FetchNewAndLateOfGroup(ctx, eventsdb.FetchNewAndLateOfGroupParams{LateIds: ids(pending, 20), Cursor: pending + 99, PageSize: 50}))
 	}, []string{"outbox_pkey"}, 200},
 	{"FetchTail", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchTail(ctx, eventsdb.FetchTailParams{
-			LateIds: ids(pending, 20), Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50, Readers: 1, Blockable: []string{"only"},
-		}))
-	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_unpublished_idx", "outbox_pkey"}, 700},
-	{"FetchTailOfGroup", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.FetchTailOfGroup(ctx, eventsdb.FetchTailOfGroupParams{
 			LateIds: ids(pending, 20), Cursor: pending + 99, RowBytes: 1 << 20, PageSize: 50, Readers: 1, Blockable: []string{"crm"}, Patterns: []string{"%"},
 		}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 550},
 	{"FetchByID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchByID(ctx, eventsdb.FetchByIDParams{Subscribers: []string{"only"}, Ids: ids(pending, 50), MaxBytes: 1 << 20, HoldBack: true}))
-	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 700},
+	}, []string{"outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 700},
 	{"ReloadLanes", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ReloadLanes(ctx, eventsdb.ReloadLanesParams{
 			HoldBack: true, MaxBytes: 1 << 20, PerLane: 17,
 			AggregateTypes: slices.Repeat([]string{"order"}, 10), AggregateIds: uuids(10), FromIds: ids(pending, 10),
 		}))
-	}, []string{"outbox_aggregate_idx", "outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 1500},
+	}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 1500},
 	{"FetchDue", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FetchDue(ctx, eventsdb.FetchDueParams{
-			KnownIds:  "{}",
+			KnownIds: "{}", Subscriber: "crm",
 			AfterTime: pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}, PageSize: 100,
 		}))
-	}, []string{"outbox_retry_due_idx", "outbox_owed_due_idx"}, 800},
+	}, []string{"outbox_owed_due_idx"}, 800},
 	{"Sweep", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.Sweep(ctx, eventsdb.SweepParams{KnownIds: "{}", UpTo: end, Most: 50, HoldBack: true}))
-	}, []string{"outbox_retry_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 900},
+	}, []string{"outbox_owed_aggregate_idx", "outbox_mark_pkey", "outbox_pkey"}, 900},
 	{"ReadSequence", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.ReadSequence(ctx, sequence))
 	}, nil, 40},
@@ -140,24 +132,8 @@ var ownerCases = []planCase{
 
 // poolCases are the queries that run on the pool, with default planner settings.
 var poolCases = []planCase{
-	{"MarkPublishedBatch", func(ctx context.Context, q *eventsdb.Queries, from int) error {
-		return q.MarkPublishedBatch(ctx, eventsdb.MarkPublishedBatchParams{Ids: ids(from, batch)})
-	}, []string{"outbox_pkey"}, 8 * batch},
-	{"MarkRecognised", func(ctx context.Context, q *eventsdb.Queries, from int) error {
-		return ignored(q.MarkRecognised(ctx, eventsdb.MarkRecognisedParams{Ids: ids(from, batch), Marks: make([]byte, 24*batch), Server: pgtype.Timestamptz{Valid: true}}))
-	}, []string{"outbox_pkey"}, 8 * batch},
 	{"DoubtfulEvents", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return ignored(q.DoubtfulEvents(ctx, eventsdb.DoubtfulEventsParams{Ids: ids(from, batch)}))
-	}, []string{"outbox_pkey"}, 8 * batch},
-	{"MarkRetryBatch", func(ctx context.Context, q *eventsdb.Queries, from int) error {
-		return ignored(q.MarkRetryBatch(ctx, eventsdb.MarkRetryBatchParams{
-			Ids: ids(from, batch), RetryCounts: make([]int32, batch), NewCounts: make([]int32, batch), LastErrors: slices.Repeat([]string{"failed"}, batch), DelaysUs: make([]int64, batch),
-		}))
-	}, []string{"outbox_pkey"}, 8 * batch},
-	{"MarkDeadBatch", func(ctx context.Context, q *eventsdb.Queries, from int) error {
-		return ignored(q.MarkDeadBatch(ctx, eventsdb.MarkDeadBatchParams{
-			Ids: ids(from, batch), RetryCounts: make([]int32, batch), LastErrors: slices.Repeat([]string{"failed"}, batch),
-		}))
 	}, []string{"outbox_pkey"}, 8 * batch},
 	{"MarkPublished", func(ctx context.Context, q *eventsdb.Queries, from int) error {
 		return q.MarkPublished(ctx, int64(from))
@@ -179,9 +155,9 @@ var operatorCases = []planCase{
 	{"EventsByID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: ids(pending, 50), Payloads: true}))
 	}, []string{"outbox_pkey"}, 400},
-	{"LockFailed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.LockFailed(ctx, ids(dead, 50)))
-	}, []string{"outbox_pkey"}, 400},
+	{"RowFailuresAmong", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.RowFailuresAmong(ctx, ids(dead, 50)))
+	}, []string{"outbox_pkey", "all of outbox_subscriber"}, 400},
 	{"MatchOwedOldest, dead", matchOwed("dead", func(*eventsdb.MatchOwedOldestParams) {}), []string{"outbox_owed_due_idx"}, 150},
 	{
 		"MatchOwedOldest, dead of a type", matchOwed("dead", func(p *eventsdb.MatchOwedOldestParams) { p.EventType = new("none") }),
@@ -205,8 +181,8 @@ var operatorCases = []planCase{
 	{"LockOwedDead", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOwedDead(ctx, eventsdb.LockOwedDeadParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_pkey"}, 300},
-	{"LockEventsToPass", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return q.LockEventsToPass(ctx, ids(pending, 50))
+	{"LockEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return q.LockEvents(ctx, ids(pending, 50))
 	}, []string{"outbox_pkey"}, 400},
 	{"PassWaitingEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.PassWaitingEvents(ctx, eventsdb.PassWaitingEventsParams{Ids: []int64{pending}, Subscriber: "mail"}))
@@ -254,9 +230,6 @@ var lookupCases = []planCase{
 			Ids: ids(1, 50), TimeoutUs: 60e6, EventType: new("none"), AggregateType: new("none"), CorrelationID: new("none"), Variables: "{}",
 		}))
 	}, []string{"outbox_pkey"}, 300},
-	{"FailedRowsAmong", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.FailedRowsAmong(ctx, ids(dead, 50)))
-	}, []string{"outbox_pkey", "outbox_unpublished_idx"}, 300},
 	{"TypesOfAggregateID", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.TypesOfAggregateID(ctx, uuid.Max))
 	}, []string{"outbox_aggregate_idx"}, 100},
@@ -301,7 +274,7 @@ var lookupCases = []planCase{
 		return ignored(q.CountDeliveries(ctx, eventsdb.CountDeliveriesParams{
 			Ids: "{}", UnpublishedIds: "{}", LiveIds: fmt.Sprintf("{[%d,%d]}", pending, pending+50), Bound: 50, Now: now,
 			Members: mail, Owing: mail, Blocking: mail, Replaying: mail, Sinces: []pgtype.Timestamptz{now},
-			Whole: "10", Nobody: "00", Former: "00", UsesRow: "01", Scopes: []string{"11"}, Own: []bool{false},
+			Whole: "10", Nobody: "00", UsesRow: "01", Scopes: []string{"11"}, Own: []bool{false},
 			Detailed: true, CountsRows: true, RowInRetry: true, AnyOwed: true,
 		}))
 	}, []string{
@@ -348,7 +321,7 @@ var lookupCases = []planCase{
 var statusCases = []planCase{
 	{"DeadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.DeadEvents(ctx, 50))
-	}, []string{"outbox_dead_idx", "outbox_owed_due_idx"}, 300},
+	}, []string{"outbox_dead_idx", "outbox_owed_due_idx", "all of outbox_subscriber"}, 300},
 	{"LatestFreeAttempts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LatestFreeAttempts(ctx, eventsdb.LatestFreeAttemptsParams{
 			Ids: ids(waiting, 50), Subscribers: slices.Repeat([]string{"mail"}, 50), DeadRetryCount: 10,
@@ -383,7 +356,7 @@ var specificationFetch = planCase{"FetchUnpublishedBatch", func(ctx context.Cont
 	return ignored(q.FetchUnpublishedBatch(ctx, 50))
 }, []string{"outbox_unpublished_idx"}, 100}
 
-// batch is how many events are marked at once, as they are under load.
+// batch is how many events are settled at once, as they are under load.
 const batch = 300
 
 // planChecker checks query plans repeatedly while a database grows.
@@ -455,37 +428,22 @@ func poolSession(t *testing.T, d *pgtest.DB, mode string) *explainer {
 	return &explainer{conn: conn}
 }
 
-// After a dead letter is retried, its aggregate is reloaded from before many published events. The
-// cost of finding the next pending event must not depend on their number.
-func TestReloadBehindPublished(t *testing.T) {
+// After a dead letter is retried, its aggregate is reloaded from before many delivered events. The
+// cost of one reload must not depend on their number.
+func TestReloadBehindDeliveredEvents(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
-	conn := d.Connect(t)
-	const waits = 100_000
-	exec(t, conn, "ALTER TABLE events.outbox SET (autovacuum_enabled = off)", fmt.Sprintf(`
-		INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES (%d, 'order', '%s', 'Placed', '{}')`, waits, uuid.UUID{}))
-	for published, from := range map[int]int{500: 90_000, 20_000: 1} {
-		exec(t, conn, fmt.Sprintf(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at)
-			SELECT i, 'order', '%s', 'Placed', '{}', now() FROM generate_series(%d, %d) i`, uuid.UUID{}, from, from+published-1))
-		session := ownerSession(t, d)
-		next := int64(from)
-		for range 2 {
-			params := eventsdb.ReloadLanesParams{
-				Sure: waits, HoldBack: true, MaxBytes: 1 << 20, PerLane: 17, AggregateTypes: []string{"order"}, AggregateIds: uuids(1), FromIds: []int64{next},
-			}
-			p := session.explain(t, func(q *eventsdb.Queries) error { return ignored(q.ReloadLanes(t.Context(), params)) })
-			if p.buffers() > 400 {
-				t.Errorf("behind %d published events: read %d pages, want at most 400\n%s", published, p.buffers(), p)
-			}
-			rows := must(eventsdb.New(session.conn).ReloadLanes(t.Context(), params))(t)
-			if len(rows) != 1 {
-				t.Fatalf("behind %d published events, from %d: rows = %+v, want one", published, next, rows)
-			}
-			next = rows[0].ID
-		}
-		if next != waits {
-			t.Errorf("behind %d published events it ends at %d, want the waiting event %d", published, next, waits)
-		}
+	exec(t, d.Pool, "ALTER TABLE events.outbox SET (autovacuum_enabled = off)", subscribes(mail),
+		fmt.Sprintf("INSERT INTO events.outbox_mark SELECT '%s', i, ~0::bit(1024) FROM generate_series(0, 20) i", mail),
+		fmt.Sprintf(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
+			SELECT 'order', '%s', 'Placed', '{}', now() FROM generate_series(1, 20000)`, uuid.UUID{}))
+	params := eventsdb.ReloadLanesParams{
+		Subscriber: mail, HoldBack: true, MaxBytes: 1 << 20, PerLane: 17,
+		AggregateTypes: []string{"order"}, AggregateIds: uuids(1), FromIds: []int64{1},
+	}
+	p := ownerSession(t, d).explain(t, func(q *eventsdb.Queries) error { return ignored(q.ReloadLanes(t.Context(), params)) })
+	if p.buffers() > 400 {
+		t.Errorf("read %d pages, want at most 400\n%s", p.buffers(), p)
 	}
 }
 
@@ -504,7 +462,7 @@ func TestPlans(t *testing.T) {
 			check(t, s)
 		})
 	}
-	run("reader of a named group", checkReaderPlans)
+	run("reader", checkReaderPlans)
 	run("actions and deploys", checkActionPlans)
 	run("dead rows", checkDeadRowsPlans)
 	run("scheduled pages and replay size", checkConsolePlans)

@@ -1,7 +1,6 @@
 package db_test
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -14,12 +13,13 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
-// The states of an event, as SET clauses for add.
+// The states of an event or an owed row, as SET clauses for add and addOwed.
 const (
 	isPending   = ""
 	isDue       = "retry_count = 1, next_retry_at = now() - interval '1 second'"
@@ -34,6 +34,16 @@ func add(t *testing.T, db eventsdb.DBTX, aggregate byte, state string) (id int64
 	return addPayload(t, db, aggregate, state, "{}")
 }
 
+// addOwed publishes an event of an aggregate, for which mail has an owed row in the given state.
+func addOwed(t *testing.T, db eventsdb.DBTX, aggregate byte, state string) (id int64) {
+	t.Helper()
+	id = add(t, db, aggregate, isPending)
+	exec(t, db, hasMarked(mail, id), owes(mail, id, state))
+	return id
+}
+
+var allTypes = []string{"%"}
+
 func addPayload(t *testing.T, db eventsdb.DBTX, aggregate byte, state, payload string) (id int64) {
 	t.Helper()
 	id = value[int64](t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
@@ -47,7 +57,7 @@ func addPayload(t *testing.T, db eventsdb.DBTX, aggregate byte, state, payload s
 // fetchPage runs FetchPage with generous limits. It returns the ids in the gaps and the new rows.
 func fetchPage(t *testing.T, db eventsdb.DBTX, change func(*eventsdb.FetchPageParams)) (below []int64, rows []eventsdb.FetchPageRow) {
 	t.Helper()
-	params := eventsdb.FetchPageParams{RowBytes: 1 << 20, PageSize: 1000, Readers: 1, Blockable: []string{"only"}, SpansFrom: []int64{1}, SpansTo: []int64{math.MaxInt64}}
+	params := eventsdb.FetchPageParams{RowBytes: 1 << 20, PageSize: 1000, Readers: 1, Blockable: []string{mail}, Patterns: allTypes, SpansFrom: []int64{1}, SpansTo: []int64{math.MaxInt64}}
 	if change != nil {
 		change(&params)
 	}
@@ -99,25 +109,25 @@ func TestFetchPageParts(t *testing.T) {
 	exec(t, d.Pool, "SELECT nextval('events.outbox_id_seq')") // 5, never used
 	below, rows = fetchPage(t, d.Pool, nil)
 	equal(t, "below, before the late commit", below, nil)
-	equal(t, "new, before the late commit", pageIDs(rows), []int64{2, 4})
+	equal(t, "new, before the late commit", pageIDs(rows), []int64{2, 3, 4})
 
 	if err := late.Commit(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	add(t, d.Pool, 6, isPending) // 6
 	below, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) {
-		p.GapsFrom = []int64{1, 3}
-		p.GapsTo = []int64{1, 3}
-		p.SpansFrom[0] = 4 + 1
+		p.GapsFrom = []int64{1, 5}
+		p.GapsTo = []int64{1, 5}
+		p.SpansFrom[0] = 5 + 1
 	})
 	equal(t, "below, in two gaps", below, []int64{1})
-	equal(t, "new, from cursor 4", pageIDs(rows), []int64{6})
+	equal(t, "new, from cursor 5", pageIDs(rows), []int64{6})
 	below, _ = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) {
 		p.GapsFrom = []int64{2}
 		p.GapsTo = []int64{4}
 		p.SpansFrom[0] = 4 + 1
 	})
-	equal(t, "below, in one that is wide", below, []int64{2, 4})
+	equal(t, "below, in one that is wide", below, []int64{2, 3, 4})
 	_, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.PageSize = 2 })
 	equal(t, "new, in a page of 2", pageIDs(rows), []int64{1, 2})
 }
@@ -165,83 +175,62 @@ func TestFetchPageSnapshot(t *testing.T) {
 	}
 }
 
-func TestFetchPageStates(t *testing.T) {
+func TestFetchPageBlocking(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
-	const (
-		pending = 0
-		due     = 1
-		waiting = 2
-		dead    = 3
-	)
+	q := eventsdb.New(d.Pool)
+	exec(t, d.Pool, subscribes(mail))
 	cases := []struct {
-		what      string
-		aggregate byte
-		set       string
-		state     int32
-		blocked   bool
+		what    string
+		id      int64
+		blocked bool
 	}{
-		{"a pending event", 1, isPending, pending, false},
-		{"a second one of its aggregate", 1, isPending, pending, false},
-		{"an event whose retry is due", 2, isDue, due, false},
-		{"a pending event behind it", 2, isPending, pending, true},
-		{"an event that waits for its retry", 3, isWaiting, waiting, false},
-		{"a pending event behind it", 3, isPending, pending, true},
-		{"a due event behind it", 3, isDue, due, false}, // blocked is set only for pending events
-		{"a dead letter behind it", 3, isDead, dead, false},
-		{"a dead letter", 4, isDead, dead, false},
-		{"a pending event behind it", 4, isPending, pending, false},
-		{"an event due since for ever", 5, "next_retry_at = '-infinity'", due, false},
-		{"a pending event behind it", 5, isPending, pending, true},
-		{"a pending event before a failed one", 6, isPending, pending, false},
-		{"a failed event behind a pending one", 6, isWaiting, waiting, false},
-		{"an event of another type of aggregate, with the id of a blocked one", 2, "aggregate_type = 'invoice'", pending, false},
+		{"a pending event", add(t, d.Pool, 1, isPending), false},
+		{"a second one of its aggregate", add(t, d.Pool, 1, isPending), false},
+		{"an event whose retry is due", addOwed(t, d.Pool, 2, isDue), true},
+		{"a pending event behind it", add(t, d.Pool, 2, isPending), true},
+		{"an event that waits for its retry", addOwed(t, d.Pool, 3, isWaiting), true},
+		{"a pending event behind it", add(t, d.Pool, 3, isPending), true},
+		{"a dead letter", addOwed(t, d.Pool, 4, isDead), false},
+		{"a pending event behind it", add(t, d.Pool, 4, isPending), false},
+		{"an event due since for ever", addOwed(t, d.Pool, 5, "next_retry_at = '-infinity'"), true},
+		{"a pending event behind it", add(t, d.Pool, 5, isPending), true},
+		{"a pending event before a failed one", add(t, d.Pool, 6, isPending), false},
+		{"a failed event behind a pending one", addOwed(t, d.Pool, 6, isWaiting), true},
+		{"an event of another type of aggregate, with the id of a blocked one", add(t, d.Pool, 2, "aggregate_type = 'invoice'"), false},
+		{"an event whose row shows another subscriber's retry", add(t, d.Pool, 7, isWaiting), false},
+		{"a published event behind it", add(t, d.Pool, 7, isPublished), false},
 	}
-	var ids []int64
-	add(t, d.Pool, 7, isDue+", "+isPublished) // a published event blocks nothing
-	for _, c := range cases {
-		ids = append(ids, add(t, d.Pool, c.aggregate, c.set))
-	}
-	ids = append(ids, add(t, d.Pool, 7, isPending))
-
+	all := ids(1, len(cases))
 	_, rows := fetchPage(t, d.Pool, nil)
-	equal(t, "new", pageIDs(rows), ids)
-	byID, err := eventsdb.New(d.Pool).FetchByID(t.Context(), eventsdb.FetchByIDParams{Ids: append([]int64{1}, ids...), Subscribers: []string{"only"}, MaxBytes: 1 << 20, HoldBack: true})
-	if err != nil {
-		t.Fatal(err)
+	_, unblocked := fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.Blockable = nil })
+	_, foreign := fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.Others = -1 })
+	byID := must(q.FetchByID(t.Context(), eventsdb.FetchByIDParams{
+		Ids: all, Subscribers: []string{mail}, Patterns: allTypes, MaxBytes: 1 << 20, HoldBack: true,
+	}))(t)
+	fresh := must(q.FetchNew(t.Context(), eventsdb.FetchNewParams{Patterns: allTypes, RowBytes: 1 << 20, PageSize: 1000}))(t)
+	for _, n := range []int{len(rows), len(unblocked), len(foreign), len(byID), len(fresh)} {
+		expect.MustEqual(t, "fetched rows", n, len(cases))
 	}
-	if len(byID) != len(rows) {
-		t.Fatalf("FetchByID found %d rows, want %d", len(byID), len(rows))
-	}
-	fresh := must(eventsdb.New(d.Pool).FetchNew(t.Context(), eventsdb.FetchNewParams{Cursor: ids[0] - 1, RowBytes: 1 << 20, PageSize: 1000}))(t)
-	if len(fresh) != len(rows) {
-		t.Fatalf("FetchNew found %d rows, want %d", len(fresh), len(rows))
-	}
+	const (
+		pending  = 0
+		excluded = 4
+	)
 	for i, c := range cases {
-		row := rows[i]
-		if n := fresh[i]; n.ID != row.ID || n.State != row.State ||
-			(n.Payload != nil) != (c.state == pending) || n.RetryCount != row.RetryCount {
-			t.Errorf("%s: FetchNew returns %+v, FetchPage %+v", c.what, n, row)
+		if r := rows[i]; r.ID != c.id || r.State != pending || (r.Blocked != nil) != c.blocked || (r.Payload == nil) != c.blocked {
+			t.Errorf("%s: FetchPage returns %+v, want blocked = %t, and a payload otherwise", c.what, r, c.blocked)
 		}
-		if row.State != c.state || (row.Blocked != nil) != c.blocked {
-			t.Errorf("%s: state %d, blocked %q; want %d, %t", c.what, row.State, row.Blocked, c.state, c.blocked)
+		if r := unblocked[i]; r.State != pending || r.Blocked != nil || r.Payload == nil {
+			t.Errorf("%s, without blocking: FetchPage returns %+v, want it pending with its payload", c.what, r)
 		}
-		if handled := c.state == pending && !c.blocked; (row.Payload != nil) != handled {
-			t.Errorf("%s: payload %q", c.what, row.Payload)
+		if r := foreign[i]; r.State != excluded || r.Blocked != nil || r.Payload != nil {
+			t.Errorf("%s, in another partition: FetchPage returns %+v, want it excluded", c.what, r)
 		}
-		if f := byID[i]; f.ID != row.ID || f.State != row.State || !slices.Equal(f.Blocked, row.Blocked) ||
-			string(f.Payload) != string(fresh[i].Payload) || f.RetryCount != row.RetryCount {
-			t.Errorf("%s: FetchByID returns %+v, FetchPage %+v", c.what, f, row)
+		if r := fresh[i]; r.ID != c.id || r.State != pending || r.Payload == nil {
+			t.Errorf("%s: FetchNew returns %+v, want it pending with its payload", c.what, r)
 		}
-	}
-	if last := rows[len(cases)]; last.Blocked != nil {
-		t.Error("an event behind a published one that had failed is blocked")
-	}
-
-	_, rows = fetchPage(t, d.Pool, func(p *eventsdb.FetchPageParams) { p.Blockable = nil })
-	for i, c := range cases {
-		if r := rows[i]; r.State != c.state || r.Blocked != nil || (r.Payload != nil) != (c.state == pending) {
-			t.Errorf("%s, without blocking: state %d, blocked %q, payload %q", c.what, r.State, r.Blocked, r.Payload)
+		if r := byID[i]; r.ID != c.id || !slices.Equal(r.Blocked, rows[i].Blocked) || r.Payload == nil {
+			t.Errorf("%s: FetchByID returns %+v, FetchPage %+v", c.what, r, rows[i])
 		}
 	}
 }
@@ -275,7 +264,7 @@ func TestFetchPageBytes(t *testing.T) {
 		}
 		equal(t, c.name, with, c.with)
 		with = nil
-		for _, r := range must(eventsdb.New(d.Pool).FetchNew(t.Context(), eventsdb.FetchNewParams{RowBytes: c.rowBytes, PageSize: 1000}))(t) {
+		for _, r := range must(eventsdb.New(d.Pool).FetchNew(t.Context(), eventsdb.FetchNewParams{Patterns: allTypes, RowBytes: c.rowBytes, PageSize: 1000}))(t) {
 			if r.Payload != nil {
 				with = append(with, r.ID)
 			}
@@ -302,7 +291,7 @@ func TestFetchByIDBytes(t *testing.T) {
 		{"what fits exactly is the last", 2 * size, 2},
 		{"all", 4*size + 1, 5},
 	} {
-		rows := must(eventsdb.New(d.Pool).FetchByID(t.Context(), eventsdb.FetchByIDParams{Ids: ids, MaxBytes: c.maxBytes}))(t)
+		rows := must(eventsdb.New(d.Pool).FetchByID(t.Context(), eventsdb.FetchByIDParams{Ids: ids, Patterns: allTypes, MaxBytes: c.maxBytes}))(t)
 		if len(rows) != len(ids) {
 			t.Fatalf("%s: %d rows, want %d", c.name, len(rows), len(ids))
 		}
@@ -344,21 +333,18 @@ func TestReloadLanes(t *testing.T) {
 	one := uuid.UUID{1}
 	two := uuid.UUID{2}
 	three := uuid.UUID{3}
-	dead := add(t, d.Pool, 1, isDead)
-	add(t, d.Pool, 1, isPublished)
-	due := add(t, d.Pool, 1, isDue)
+	exec(t, d.Pool, subscribes(mail), subscriberHas(mail, "since = '2020-01-01'"))
+	addOwed(t, d.Pool, 1, isDead)
+	delivered := add(t, d.Pool, 1, isPending)
+	due := addOwed(t, d.Pool, 1, isDue)
 	behind := add(t, d.Pool, 1, isPending)
-	waiting := add(t, d.Pool, 2, isWaiting)
+	waiting := addOwed(t, d.Pool, 2, isWaiting)
 	held := add(t, d.Pool, 2, isPending)
-	if _, err := d.Pool.Exec(t.Context(), `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, next_retry_at)
-		SELECT id, 'mail', aggregate_type, aggregate_id, true, now() FROM events.outbox WHERE id = $1
-		UNION ALL SELECT id, 'search', aggregate_type, aggregate_id, false, 'infinity' FROM events.outbox WHERE id = $1`, dead+1); err != nil {
-		t.Fatal(err)
-	}
+	exec(t, d.Pool, hasMarked(mail, delivered), owes(crm, delivered, replay), owes(search, delivered, deadLetter))
 	reload := func(t *testing.T, change func(*eventsdb.ReloadLanesParams)) []eventsdb.ReloadLanesRow {
 		t.Helper()
 		params := eventsdb.ReloadLanesParams{
-			HoldBack: true, MaxBytes: 1 << 20, PerLane: 10,
+			Subscriber: mail, Patterns: allTypes, HoldBack: true, MaxBytes: 1 << 20, PerLane: 10,
 			AggregateTypes: []string{"order", "order", "order", "invoice"},
 			AggregateIds:   []uuid.UUID{two, one, three, one},
 			FromIds:        []int64{1, 1, 1, 1},
@@ -375,20 +361,20 @@ func TestReloadLanes(t *testing.T) {
 		return ids
 	}
 
-	t.Run("returns what is unpublished, lane by lane and in id order", func(t *testing.T) {
+	t.Run("returns the undelivered events, lane by lane and in id order", func(t *testing.T) {
 		rows := reload(t, func(p *eventsdb.ReloadLanesParams) { p.HoldBack = false })
-		equal(t, "ids", ids(rows), []int64{waiting, held, dead, due, behind})
+		equal(t, "ids", ids(rows), []int64{waiting, held, due, behind})
 		var lanes, states []int32
 		for _, r := range rows {
 			lanes = append(lanes, r.Lane)
 			states = append(states, r.State)
 		}
-		equal(t, "lanes", lanes, []int32{1, 1, 2, 2, 2})
-		equal(t, "states", states, []int32{2, 0, 3, 1, 0})
+		equal(t, "lanes", lanes, []int32{1, 1, 2, 2})
+		equal(t, "states", states, []int32{2, 0, 1, 0})
 	})
 
 	t.Run("ends a lane with its first blocker", func(t *testing.T) {
-		equal(t, "ids", ids(reload(t, nil)), []int64{waiting, dead, due})
+		equal(t, "ids", ids(reload(t, nil)), []int64{waiting, due})
 	})
 
 	t.Run("leaves out the payload of what cannot be handled now", func(t *testing.T) {
@@ -406,7 +392,7 @@ func TestReloadLanes(t *testing.T) {
 			want     []bool
 			holdBack bool
 		}{
-			{"from the start", 1, 1, []bool{false, false, false}, true},
+			{"from the start", 1, 1, []bool{false, false}, true},
 			{"behind a dead letter", due, waiting, []bool{false, false}, true},
 			{"behind a due and behind a waiting event", behind, held, []bool{true, true}, true},
 			{"the same without blocking", behind, held, []bool{false, false}, false},
@@ -424,40 +410,26 @@ func TestReloadLanes(t *testing.T) {
 		}
 	})
 
-	t.Run("scans 100 published rows and reports where to resume", func(t *testing.T) {
+	t.Run("scans 100 delivered rows and reports where to resume", func(t *testing.T) {
 		const last = math.MaxInt64
 		for name, c := range map[string]struct {
-			first  int64 // the id of the first published row
-			others string
-			seen   int64 // the parameter Sure; 0 stands for the highest id
-			want   []int64
+			first int64 // the id of the first delivered row
+			want  []int64
 		}{
-			"before what may be committed late":            {first: 1000, others: "(2000)", seen: 1500, want: []int64{1501}},
-			"after what it has looked at":                  {first: 1000, others: "(2000)", seen: 1, want: []int64{1000 + 109 + 1}},
-			"at the next unpublished event":                {first: 1000, others: "(2000), (3000)", want: []int64{2000}},
-			"where none is near, not too far":              {first: 10_000, others: "(200000)", want: []int64{10_000 + 109 + 100_000}},
-			"among the last ids there are":                 {first: last - 300, others: fmt.Sprintf("(%d)", int64(last)), want: []int64{last}},
-			"among the last ids, where none is left":       {first: last - 200, want: []int64{last}},
+			"after the rows that it has scanned":           {first: 1000, want: []int64{1000 + 110}},
+			"among the last ids there are":                 {first: last - 109, want: []int64{last}},
 			"not where the rows of the aggregate end here": {first: last - 108},
 		} {
 			t.Run(name, func(t *testing.T) {
-				tx, err := d.Pool.Begin(t.Context())
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer func() { _ = tx.Rollback(context.Background()) }()
+				tx := begin(t, d)
 				exec(t, tx, fmt.Sprintf(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at)
-					SELECT %d + i, 'order', '%s', 'Placed', '{}', now() FROM generate_series(0, least(150, %d - %[1]d)) i`, c.first, three, int64(last)))
-				if c.others != "" {
-					exec(t, tx, `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
-						SELECT i, 'invoice', gen_random_uuid(), 'Placed', '{}' FROM (VALUES `+c.others+`) v (i)`)
-				}
+					SELECT %d + i, 'order', '%s', 'Placed', '{}', '2019-01-01' FROM generate_series(0, least(150, %d - %[1]d)) i`, c.first, three, int64(last)))
 				rows := must(eventsdb.New(tx).ReloadLanes(t.Context(), eventsdb.ReloadLanesParams{
-					Sure: cmp.Or(c.seen, last), HoldBack: true, MaxBytes: 1 << 20, PerLane: 10, AggregateTypes: []string{"order"}, AggregateIds: []uuid.UUID{three}, FromIds: []int64{1},
+					Subscriber: mail, HoldBack: true, MaxBytes: 1 << 20, PerLane: 10, AggregateTypes: []string{"order"}, AggregateIds: []uuid.UUID{three}, FromIds: []int64{1},
 				}))(t)
 				equal(t, "ids", ids(rows), c.want)
 				for _, r := range rows {
-					if r.State != 4 || r.Payload != nil {
+					if r.State != 3 || r.Payload != nil {
 						t.Errorf("%+v", r)
 					}
 				}
@@ -467,15 +439,16 @@ func TestReloadLanes(t *testing.T) {
 
 	t.Run("returns at most PerLane rows for each lane", func(t *testing.T) {
 		equal(t, "ids", ids(reload(t, func(p *eventsdb.ReloadLanesParams) {
-			p.PerLane = 2
+			p.PerLane = 1
 			p.HoldBack = false
-		})), []int64{waiting, held, dead, due})
+		})), []int64{waiting, due})
 	})
 
 	t.Run("limits each lane to MaxBytes, but always returns one payload", func(t *testing.T) {
 		var with []int64
 		for _, r := range reload(t, func(p *eventsdb.ReloadLanesParams) {
 			p.MaxBytes = 1
+			p.HoldBack = false
 			p.FromIds = []int64{held, due, 1, 1}
 		}) {
 			if r.Payload != nil {
@@ -490,11 +463,12 @@ func TestFetchDue(t *testing.T) {
 	t.Parallel()
 	d := pgtest.Database(t)
 	queries := eventsdb.New(d.Pool)
+	exec(t, d.Pool, subscribes(mail))
 	start := pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}
 	// fetch returns the due rows after a position, and in how many µs the next retry is due.
 	fetch := func(t *testing.T, at pgtype.Timestamptz, id, limit int64) (rows []eventsdb.FetchDueRow, next *int64) {
 		t.Helper()
-		rows = must(queries.FetchDue(t.Context(), eventsdb.FetchDueParams{KnownIds: "{}", AfterTime: at, AfterID: id, PageSize: limit}))(t)
+		rows = must(queries.FetchDue(t.Context(), eventsdb.FetchDueParams{Subscriber: mail, KnownIds: "{}", AfterTime: at, AfterID: id, PageSize: limit}))(t)
 		last := len(rows) - 1
 		if last < 0 || rows[last].ID != 0 || rows[last].NextRetryAt.Valid {
 			t.Fatalf("the last row is not the timer's: %+v", rows)
@@ -506,18 +480,18 @@ func TestFetchDue(t *testing.T) {
 		t.Errorf("an empty table: %+v, next %v", rows, next)
 	}
 	add(t, d.Pool, 1, isPending)
-	add(t, d.Pool, 1, isDead)
-	add(t, d.Pool, 1, isPublished+", "+isDue)
+	addOwed(t, d.Pool, 1, isDead)
+	exec(t, d.Pool, owes(crm, add(t, d.Pool, 1, isPending), isDue))
 	if rows, next := fetch(t, start, 0, 10); len(rows) > 0 || next != nil {
 		t.Errorf("nothing in retry: %+v, next %v", rows, next)
 	}
 
 	var want []int64
-	later := add(t, d.Pool, 2, "next_retry_at = '2026-01-02'")
+	later := addOwed(t, d.Pool, 2, "next_retry_at = '2026-01-02'")
 	for range 7 {
-		want = append(want, add(t, d.Pool, 2, "next_retry_at = '2026-01-01'"))
+		want = append(want, addOwed(t, d.Pool, 2, "next_retry_at = '2026-01-01'"))
 	}
-	first := add(t, d.Pool, 3, "next_retry_at = '-infinity'")
+	first := addOwed(t, d.Pool, 3, "next_retry_at = '-infinity'")
 	want = append([]int64{first}, append(want, later)...)
 
 	t.Run("pages through equal times without a gap or a repetition", func(t *testing.T) {
@@ -541,12 +515,12 @@ func TestFetchDue(t *testing.T) {
 	})
 
 	t.Run("says when the next one is due, however many are", func(t *testing.T) {
-		add(t, d.Pool, 4, "next_retry_at = now() + interval '9999 years'")
+		addOwed(t, d.Pool, 4, "next_retry_at = now() + interval '9999 years'")
 		_, next := fetch(t, start, 0, 1)
 		if year := int64(365.25 * 24 * time.Hour / time.Microsecond); next == nil || *next != year {
 			t.Errorf("far in the future: %v µs, want a year", next)
 		}
-		add(t, d.Pool, 4, "next_retry_at = now() + interval '1 hour'")
+		addOwed(t, d.Pool, 4, "next_retry_at = now() + interval '1 hour'")
 		_, next = fetch(t, start, 0, 1)
 		if hour := time.Hour.Microseconds(); next == nil || *next > hour || *next < hour-statementSlack.Microseconds() {
 			t.Errorf("in an hour: %v µs", next)
@@ -556,174 +530,6 @@ func TestFetchDue(t *testing.T) {
 
 // statementSlack is the time that a test may take between two statements.
 const statementSlack = time.Minute
-
-func TestMarkPublishedBatch(t *testing.T) {
-	t.Parallel()
-	d := pgtest.Database(t)
-	queries := eventsdb.New(d.Pool)
-	published := add(t, d.Pool, 1, "published_at = '2026-01-01'")
-	pending := add(t, d.Pool, 1, isPending)
-	failed := add(t, d.Pool, 2, isWaiting)
-	other := add(t, d.Pool, 3, isPending)
-	for range 2 { // a worker repeats a batch if the result of its commit is unknown
-		if err := queries.MarkPublishedBatch(t.Context(), eventsdb.MarkPublishedBatchParams{Ids: []int64{failed, pending, published, 4711}}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := queries.MarkPublishedBatch(t.Context(), eventsdb.MarkPublishedBatchParams{Durable: true}); err != nil {
-		t.Errorf("nothing: %v", err)
-	}
-	for id, want := range map[int64]string{
-		published: "published_at = '2026-01-01'", pending: "published_at > now() - interval '1 minute'",
-		failed: "published_at IS NOT NULL AND retry_count = 1", other: "published_at IS NULL",
-	} {
-		if !value[bool](t, d.Pool, "SELECT "+want+" FROM events.outbox WHERE id = $1", id) {
-			got := value[string](t, d.Pool, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
-			t.Errorf("event %d is %s, want %s: only a current outcome counts, and only once", id, got, want)
-		}
-	}
-}
-
-// Only a durable batch waits for its commit to be flushed. The test makes that wait visible by
-// configuring a synchronous standby that does not exist.
-func TestMarkPublishedBatchAndTheDisk(t *testing.T) {
-	t.Parallel()
-	d := pgtest.DatabaseOn(t, pgtest.Cluster(t))
-	session := d.Connect(t)
-	id := add(t, d.Pool, 1, isPending)
-	exec(t, d.Pool, "ALTER SYSTEM SET synchronous_standby_names = 'ghost'", "SELECT pg_reload_conf()")
-	eventually(t, "the setting is known", func() bool { return value[string](t, session, "SHOW synchronous_standby_names") == "ghost" })
-	mark := func(durable bool) error {
-		return eventsdb.New(session).MarkPublishedBatch(context.Background(), eventsdb.MarkPublishedBatchParams{Ids: []int64{id}, Durable: durable})
-	}
-	if err := mark(false); err != nil { // a durable commit would hang here
-		t.Fatal(err)
-	}
-	if got := value[string](t, session, "SHOW synchronous_commit"); got != "on" {
-		t.Errorf("after that synchronous_commit is %s in the session", got)
-	}
-	marked := make(chan error, 1)
-	exec(t, session, "SET synchronous_commit = off", "INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', gen_random_uuid(), 'Placed', '{}')", "SET synchronous_commit = on")
-	id = value[int64](t, session, "SELECT max(id) FROM events.outbox")
-	pid := session.PgConn().PID()
-	go func() { marked <- mark(true) }()
-	const waits = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'SyncRep')"
-	eventually(t, "the commit waits", func() bool { return value[bool](t, d.Pool, waits, int32(pid)) })
-	exec(t, d.Pool, "ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
-	if err := <-marked; err != nil {
-		t.Error(err)
-	}
-}
-
-func TestMarkRetryBatch(t *testing.T) {
-	t.Parallel()
-	d := pgtest.Database(t)
-	queries := eventsdb.New(d.Pool)
-	row := func(t *testing.T, id int64) string {
-		t.Helper()
-		return value[string](t, d.Pool, "SELECT to_jsonb(o)::text FROM events.outbox o WHERE id = $1", id)
-	}
-	mark := func(t *testing.T, id int64, count int32, delay time.Duration) []eventsdb.MarkRetryBatchRow {
-		t.Helper()
-		return must(queries.MarkRetryBatch(t.Context(), eventsdb.MarkRetryBatchParams{
-			Ids: []int64{id}, RetryCounts: []int32{count}, NewCounts: []int32{max(count, count+1)}, LastErrors: []string{"failed"}, DelaysUs: []int64{delay.Microseconds()},
-		}))(t)
-	}
-
-	t.Run("counts, keeps the error, and sets the time by the database's clock", func(t *testing.T) {
-		a := add(t, d.Pool, 1, isPending)
-		b := add(t, d.Pool, 2, isDue)
-		rows := must(queries.MarkRetryBatch(t.Context(), eventsdb.MarkRetryBatchParams{
-			Ids: []int64{b, a}, RetryCounts: []int32{1, 0}, NewCounts: []int32{2, 1}, LastErrors: []string{"b failed", "a failed"},
-			DelaysUs: []int64{time.Hour.Microseconds(), time.Minute.Microseconds()},
-		}))(t)
-		if len(rows) != 2 {
-			t.Fatalf("%d rows, want 2", len(rows))
-		}
-		for _, r := range rows {
-			want := `retry_count = 1 AND last_error = 'a failed' AND next_retry_at BETWEEN now() AND now() + interval '1 minute'`
-			if r.ID == b {
-				want = `retry_count = 2 AND last_error = 'b failed' AND next_retry_at BETWEEN now() + interval '59 minutes' AND now() + interval '1 hour'`
-			}
-			if !value[bool](t, d.Pool, "SELECT "+want+" AND published_at IS NULL AND next_retry_at = $2 FROM events.outbox WHERE id = $1", r.ID, r.NextRetryAt) {
-				t.Errorf("event %d is %s, want %s", r.ID, row(t, r.ID), want)
-			}
-		}
-	})
-
-	for name, c := range map[string]struct {
-		set   string
-		count int32
-	}{
-		"a published event":                            {isPublished, 0},
-		"an event that somebody else has marked since": {isDue, 0},
-		"an event whose count is lower than fetched":   {isDue, 2},
-	} {
-		t.Run("leaves alone "+name, func(t *testing.T) {
-			id := add(t, d.Pool, 1, c.set)
-			before := row(t, id)
-			if rows := mark(t, id, c.count, time.Hour); len(rows) != 0 || row(t, id) != before {
-				t.Errorf("returned %+v and left the row %s, want nothing and %s: the outcome is stale", rows, row(t, id), before)
-			}
-		})
-	}
-
-	t.Run("changes nothing the second time", func(t *testing.T) {
-		id := add(t, d.Pool, 1, isPending)
-		if rows := mark(t, id, 0, time.Hour); len(rows) != 1 {
-			t.Fatalf("%d rows, want 1", len(rows))
-		}
-		before := row(t, id)
-		if rows := mark(t, id, 0, time.Hour); len(rows) != 0 || row(t, id) != before {
-			t.Errorf("returned %+v and left the row %s, want nothing and %s: a failure counts once", rows, row(t, id), before)
-		}
-	})
-
-	t.Run("does not overflow the count", func(t *testing.T) {
-		id := add(t, d.Pool, 1, fmt.Sprintf("retry_count = %d, next_retry_at = now()", math.MaxInt32-1))
-		for _, count := range []int32{math.MaxInt32 - 1, math.MaxInt32} {
-			if rows := mark(t, id, count, time.Hour); len(rows) != 1 {
-				t.Errorf("from %d: %d rows, want 1", count, len(rows))
-			}
-			if got := value[int32](t, d.Pool, "SELECT retry_count FROM events.outbox WHERE id = $1", id); got != math.MaxInt32 {
-				t.Errorf("retry_count went from %d to %d, want %d: it stops at the maximum", count, got, math.MaxInt32)
-			}
-		}
-	})
-}
-
-func TestMarkDeadBatch(t *testing.T) {
-	t.Parallel()
-	d := pgtest.Database(t)
-	queries := eventsdb.New(d.Pool)
-	pending := add(t, d.Pool, 1, isPending)
-	failed := add(t, d.Pool, 2, isDue)
-	redriven := add(t, d.Pool, 3, "retry_count = 12, next_retry_at = now()")
-	last := add(t, d.Pool, 4, fmt.Sprintf("retry_count = %d", math.MaxInt32))
-	published := add(t, d.Pool, 5, isPublished)
-	marked := add(t, d.Pool, 6, isWaiting)
-	for range 2 {
-		_, err := queries.MarkDeadBatch(t.Context(), eventsdb.MarkDeadBatchParams{
-			Ids:         []int64{pending, failed, redriven, last, published, marked},
-			RetryCounts: []int32{0, 1, 12, math.MaxInt32, 0, 0}, // the last count is stale
-			LastErrors:  slices.Repeat([]string{"failed for good"}, 6),
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	const dead = " AND next_retry_at = 'infinity' AND last_error = 'failed for good' AND published_at IS NULL"
-	for id, want := range map[int64]string{
-		pending: "retry_count = 10" + dead, failed: "retry_count = 10" + dead, redriven: "retry_count = 13" + dead,
-		last:      fmt.Sprintf("retry_count = %d", math.MaxInt32) + dead,
-		published: "published_at IS NOT NULL AND next_retry_at IS NULL AND retry_count = 0",
-		marked:    "retry_count = 1 AND next_retry_at < 'infinity'",
-	} {
-		if !value[bool](t, d.Pool, "SELECT "+want+" FROM events.outbox WHERE id = $1", id) {
-			t.Errorf("event %d: not %s", id, want)
-		}
-	}
-}
 
 // TestReadSequenceSeesContention stalls commits with a synchronous standby that does not exist. The
 // first publisher then holds the NOTIFY lock, and the others wait for that lock.

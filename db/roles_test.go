@@ -461,10 +461,9 @@ func TestRoles(t *testing.T) {
 		if err := audit.Check(ctx, worker, true, true); !errors.Is(err, audit.ErrPrivileges) || !strings.HasSuffix(err.Error(), "GRANT SELECT ON audit.events TO outbox_worker ("+manual.URL+"roles.md#audit lists the grants)") {
 			t.Error(err)
 		}
+		const stamp = "UPDATE events.outbox SET published_at = now() WHERE id = ANY ($1)"
 		ids := []int64{publish()}
-		if err := queries.MarkPublishedBatch(ctx, eventsdb.MarkPublishedBatchParams{Ids: ids}); err != nil {
-			t.Fatal(err)
-		}
+		must(worker.Exec(ctx, stamp, ids))(t)
 		if err := pgx.BeginFunc(ctx, worker, func(tx pgx.Tx) error { return audit.Record(ctx, tx, ids) }); err != nil {
 			t.Error(err)
 		}
@@ -476,9 +475,7 @@ func TestRoles(t *testing.T) {
 			t.Error(err)
 		}
 		ids = append(ids, publish())
-		if err := queries.MarkPublishedBatch(ctx, eventsdb.MarkPublishedBatchParams{Ids: ids}); err != nil {
-			t.Fatal(err)
-		}
+		must(worker.Exec(ctx, stamp, ids))(t)
 		if n, err := auditfill.Run(ctx, operator, auditfill.Options{}); err != nil || n != 1 {
 			t.Errorf("Backfill = %d, %v, want the one event without a copy", n, err)
 		}
@@ -494,11 +491,17 @@ func TestRoles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		err = w.Subscribe("Paid", "rank", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
+		if err != nil {
+			t.Fatal(err)
+		}
 		pgtest.Run(t, w)
 		publish()
+		exec(t, publisher, "SELECT events.publish('invoice', 1, 'Paid')")
 		pgtest.Eventually(t, func() error {
-			return owner.QueryRow(ctx, `SELECT FROM events.outbox, events.outbox_owed, pg_stat_activity
-				WHERE published_at IS NOT NULL AND application_name LIKE 'outbox/listener%' AND usename = 'outbox_worker'`).Scan()
+			return owner.QueryRow(ctx, `SELECT FROM events.outbox paid, events.outbox dead, events.outbox_owed, pg_stat_activity
+				WHERE paid.published_at IS NOT NULL AND dead.id = outbox_id AND dead.published_at IS NULL AND dead.retry_count = 10
+				  AND application_name LIKE 'outbox/listener%' AND usename = 'outbox_worker'`).Scan()
 		})
 	})
 

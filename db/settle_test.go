@@ -1,7 +1,6 @@
 package db_test
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -112,7 +111,8 @@ func TestSettle(t *testing.T) {
 	}
 }
 
-// A lone subscriber sets no bits, so published_at is its record of a success.
+// A worker of schema 28 with one subscriber and no group sets no bits. Its record of a success is
+// published_at.
 func TestSettleWithoutBits(t *testing.T) {
 	t.Parallel()
 	d := exampleDatabase(t)
@@ -121,7 +121,7 @@ func TestSettleWithoutBits(t *testing.T) {
 		{"a late failure undoes no success", isPublished, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			tx := begin(t, d, subscribes(legacy), eventHas(theEvent, c.event))
+			tx := begin(t, d, subscribes(legacy), subscriberHas(legacy, readsRows), eventHas(theEvent, c.event))
 			params := outcome(t, tx, legacy, noOwedRow, failed)
 			params.MarkSubscribers = []string{}
 			params.MarkBlocks = []int64{}
@@ -146,8 +146,9 @@ func TestSettleEventWithoutSubscriber(t *testing.T) {
 		{"a named group wants it by now", given{subscribes(search)}, ""},
 		{"the unnamed group wants it by now", given{subscribes(legacy)}, ""},
 		{"a missing subscriber of a named group still wants it", given{missing(search)}, ""},
-		{"a missing subscriber of the unnamed group wants nothing", given{missing(legacy)}, "dead 1 (new)"},
-		{"a missing subscriber has handled it", given{missing(legacy), hasMarked(legacy, theEvent)}, ""},
+		{"so does one of the unnamed group", given{missing(legacy)}, ""},
+		{"a missing row reader wants nothing", given{missing(legacy), subscriberHas(legacy, readsRows)}, "dead 1 (new)"},
+		{"a missing row reader has handled it", given{missing(legacy), subscriberHas(legacy, readsRows), hasMarked(legacy, theEvent)}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tx := begin(t, d, append(c.given, subscriberHas(mail, otherTypes))...)
@@ -172,10 +173,7 @@ func TestSettleSeesConcurrentChanges(t *testing.T) {
 			other := begin(t, d, c.change)
 			settled := make(chan error, 1)
 			go func() { settled <- ignored(eventsdb.New(d.Pool).Settle(t.Context(), params)) }()
-			eventually(t, "the write must wait for the other transaction", func() bool {
-				return value[bool](t, d.Pool, `SELECT EXISTS (
-					SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')`)
-			})
+			awaitLockWait(t, d)
 			exec(t, other, "COMMIT")
 			wantSQLState(t, <-settled, "", "the other transaction has ended")
 			wantProgress(t, d.Pool, mail, theEvent, c.want)
@@ -183,89 +181,63 @@ func TestSettleSeesConcurrentChanges(t *testing.T) {
 	}
 }
 
-// Only a new owed row needs a lock on its event.
+// Only a failure, or the end of an unpublished event's owed row, needs a lock on the event. See
+// [TestWritersWaitForTheEventFirst] for those.
 func TestSettleBesideLockedEvents(t *testing.T) {
 	t.Parallel()
-	d := exampleDatabase(t)
-	exec(t, d.Pool, owes(mail, theEvent, resend))
-	begin(t, d, "SELECT FROM events.outbox FOR UPDATE")
-	for name, params := range map[string]eventsdb.SettleParams{
-		"a success":                  outcome(t, d.Pool, mail, noOwedRow, succeeded),
-		"a failure of an owed event": outcome(t, d.Pool, mail, 0, failed),
+	for _, c := range []struct {
+		name    string
+		given   given
+		fetched int32
+	}{
+		{"a first success", nil, noOwedRow},
+		{"a late success beside a resend", given{owes(mail, theEvent, resend)}, noOwedRow},
+		{"a success of a published event's resend", given{eventHas(theEvent, isPublished), owes(mail, theEvent, resend)}, 0},
+		{"a success of a published event's retry", given{eventHas(theEvent, isPublished), owes(mail, theEvent, retry)}, 2},
 	} {
-		t.Run(name, func(t *testing.T) {
-			_, err := eventsdb.New(begin(t, d)).Settle(t.Context(), params)
+		t.Run(c.name, func(t *testing.T) {
+			d := exampleDatabase(t)
+			exec(t, d.Pool, c.given...)
+			begin(t, d, "SELECT FROM events.outbox FOR UPDATE")
+			_, err := eventsdb.New(begin(t, d)).Settle(t.Context(), outcome(t, d.Pool, mail, c.fetched, succeeded))
 			wantSQLState(t, err, "", "this write must not wait for the event's lock")
 		})
 	}
-}
-
-// successWriters has each query that records a success. They report whether they have written it.
-var successWriters = map[string]func(context.Context, *eventsdb.Queries, eventsdb.SettleParams) (bool, error){
-	"Settle": func(ctx context.Context, q *eventsdb.Queries, p eventsdb.SettleParams) (bool, error) {
-		rows, err := q.Settle(ctx, p)
-		return !slices.ContainsFunc(rows, func(r eventsdb.SettleRow) bool { return !r.Recognised }), err
-	},
-	"MarkRecognised": func(ctx context.Context, q *eventsdb.Queries, p eventsdb.SettleParams) (bool, error) {
-		n, err := q.MarkRecognised(ctx, eventsdb.MarkRecognisedParams{
-			Ids: p.OwedIds, Marks: p.Identities, Server: p.Server,
-			Subscriber: p.Subscriber, Registration: p.Registration, Durable: p.Durable,
-		})
-		return n > 0, err
-	},
-	"MarkRecognisedRange": func(ctx context.Context, q *eventsdb.Queries, p eventsdb.SettleParams) (bool, error) {
-		filler := make([]byte, len(p.Identities))
-		n, err := q.MarkRecognisedRange(ctx, eventsdb.MarkRecognisedRangeParams{
-			FirstID: earlierEvent, LastID: theEvent, Marks: append(filler, p.Identities...), Server: p.Server,
-			Subscriber: p.Subscriber, Registration: p.Registration, Durable: p.Durable,
-		})
-		return n > 0, err
-	},
 }
 
 // After a failover, a new event can have the id of a fetched one. It must not count as delivered.
 func TestSuccessIsWrittenOnlyForTheFetchedEvent(t *testing.T) {
 	t.Parallel()
 	d := exampleDatabase(t)
-	for query, write := range successWriters {
-		for _, c := range []struct {
-			name      string
-			meanwhile given
-			restarted bool
-			want      []int64
-		}{
-			{name: "nothing has changed", want: []int64{theEvent}},
-			{
-				name: "a later event has the same time and aggregate", want: []int64{theEvent},
-				meanwhile: given{eventHas(laterEvent, "occurred_at = to_timestamp(id - 1)")},
-			},
-			{name: "the id has another time", meanwhile: given{eventHas(theEvent, "occurred_at = now()")}},
-			{name: "the id has another aggregate", meanwhile: given{eventHas(theEvent, "aggregate_id = gen_random_uuid()")}},
-			{name: "the id is gone", meanwhile: given{eventHas(theEvent, "id = 1")}},
-			{name: "the server has changed", restarted: true},
-		} {
-			t.Run(query+": "+c.name, func(t *testing.T) {
-				params := outcome(t, d.Pool, mail, noOwedRow, succeeded)
-				if c.restarted {
-					params.Server.Time = params.Server.Time.Add(-time.Hour)
-				}
-				tx := begin(t, d, c.meanwhile...)
-				written := must(write(t.Context(), eventsdb.New(tx), params))(t)
-				if want := c.want != nil; written != want {
-					t.Errorf("reported as written = %t, want %t", written, want)
-				}
-				const delivered = "published_at IS NOT NULL OR EXISTS (SELECT FROM events.outbox_bit('" + mail + "', id))"
-				equal(t, "delivered events", eventsWhere(t, tx, delivered), c.want)
-			})
-		}
-	}
-	for _, query := range []string{"MarkRecognised", "MarkRecognisedRange"} {
-		t.Run(query+": the event is published already", func(t *testing.T) {
-			tx := begin(t, d, eventHas(theEvent, isPublished))
-			written := must(successWriters[query](t.Context(), eventsdb.New(tx), outcome(t, tx, mail, noOwedRow, succeeded)))(t)
-			if written {
-				t.Error("the row was updated, want it unchanged: an outcome that is written twice counts once")
+	for _, c := range []struct {
+		name      string
+		meanwhile given
+		restarted bool
+		want      []int64
+	}{
+		{name: "nothing has changed", want: []int64{theEvent}},
+		{
+			name: "a later event has the same time and aggregate", want: []int64{theEvent},
+			meanwhile: given{eventHas(laterEvent, "occurred_at = to_timestamp(id - 1)")},
+		},
+		{name: "the id has another time", meanwhile: given{eventHas(theEvent, "occurred_at = now()")}},
+		{name: "the id has another aggregate", meanwhile: given{eventHas(theEvent, "aggregate_id = gen_random_uuid()")}},
+		{name: "the id is gone", meanwhile: given{eventHas(theEvent, "id = 1")}},
+		{name: "the server has changed", restarted: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			params := outcome(t, d.Pool, mail, noOwedRow, succeeded)
+			if c.restarted {
+				params.Server.Time = params.Server.Time.Add(-time.Hour)
 			}
+			tx := begin(t, d, c.meanwhile...)
+			rows := must(eventsdb.New(tx).Settle(t.Context(), params))(t)
+			written := !slices.ContainsFunc(rows, func(r eventsdb.SettleRow) bool { return !r.Recognised })
+			if want := c.want != nil; written != want {
+				t.Errorf("reported as written = %t, want %t", written, want)
+			}
+			const delivered = "EXISTS (SELECT FROM events.outbox_bit('" + mail + "', id))"
+			equal(t, "delivered events", eventsWhere(t, tx, delivered), c.want)
 		})
 	}
 }
@@ -285,9 +257,7 @@ func TestOnlyDurableWritesWaitForFsync(t *testing.T) {
 		}
 		params := outcome(t, d.Pool, mail, noOwedRow, succeeded)
 		params.Durable = durable
-		for query, write := range successWriters {
-			check(query, func(q *eventsdb.Queries) error { return ignored(write(t.Context(), q, params)) })
-		}
+		check("Settle", func(q *eventsdb.Queries) error { return ignored(q.Settle(t.Context(), params)) })
 		stamp := eventsdb.StampParams{GroupName: "shop", FromID: theEvent, ToID: theEvent, Durable: durable}
 		check("Stamp", func(q *eventsdb.Queries) error { return ignored(q.Stamp(t.Context(), stamp)) })
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// An event gets its published_at once every subscriber that counts has processed it.
+// An event gets its published_at once every subscriber that wants it has processed it.
 func TestStamp(t *testing.T) {
 	t.Parallel()
 	d := exampleDatabase(t)
@@ -34,22 +34,27 @@ func TestStamp(t *testing.T) {
 		{"there are no subscribers", "shop", given{forget(mail)}, false},
 		{"a neighbour has marked other events", "shop", given{subscribes(crm), hasMarked(crm, sameBit)}, false},
 		{"another group lags", "shop", given{subscribes(search)}, false},
-		{"a missing subscriber of a named group counts", "shop", given{with(crm, goneMissing)}, false},
+		{"a missing subscriber counts", "shop", given{with(crm, goneMissing)}, false},
 		{"the one who lags does not want the type", "shop", given{done(crm), with(search, otherTypes)}, true},
-		{"a retry blocks even those who do not want it", "shop", given{with(crm, otherTypes), eventHas(theEvent, isDue)}, false},
+		{"the retry columns do not change that", "shop", given{with(crm, otherTypes), eventHas(theEvent, isDue)}, true},
+
+		{"a subscriber retries it", "shop", given{owes(mail, theEvent, retry)}, false},
+		{"it is a subscriber's dead letter", "shop", given{owes(mail, theEvent, deadLetter)}, false},
+		{"it waits to be sent again", "shop", given{owes(mail, theEvent, resend)}, false},
+		{"its dead letter was discarded", "shop", given{owes(mail, theEvent, deadLetter), owesNothing(mail)}, true},
+		{"another event has failed", "shop", given{owes(mail, earlierEvent, retry)}, true},
 
 		{"the previous poller retries it", "shop", given{eventHas(theEvent, "retry_count = 9, next_retry_at = now()")}, true},
-		{"the previous poller gave up", "shop", given{eventHas(theEvent, "retry_count = 10, next_retry_at = now()")}, false},
+		{"the previous poller gave up", "shop", given{pollerRuns, eventHas(theEvent, "retry_count = 10, next_retry_at = now()"), forget(ownPoller)}, false},
 		{"it has many failures but no retry", "shop", given{eventHas(theEvent, "retry_count = 10")}, true},
 
-		{"the unnamed group ignores named groups", "", given{done(legacy), subscribes(crm)}, true},
-		{"the unnamed group waits for its own", "", given{done(legacy), subscribes("slow")}, false},
-		{"the unnamed group ignores the missing", "", given{done(legacy), with("gone", goneMissing)}, true},
-		{"the unnamed group has retried its dead letter", "", given{done(legacy), eventHas(theEvent, isDead)}, true},
+		{"the unnamed group lags", "shop", given{subscribes(legacy)}, false},
+		{"the unnamed group waits for a named one", "", given{done(legacy), subscribes(crm)}, false},
+		{"the unnamed group waits for its missing subscriber", "", given{done(legacy), with("gone", goneMissing)}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			params := eventsdb.StampParams{GroupName: c.group, FromID: theEvent, ToID: theEvent}
-			stamped := must(eventsdb.New(begin(t, d, c.given...)).Stamp(t.Context(), params))(t)
+			stamped := must(eventsdb.New(begin(t, d, c.given...)).Stamp(t.Context(), params))(t).Ids
 			equal(t, "stamped events", stamped, theEventIf(c.want))
 		})
 	}
@@ -76,6 +81,7 @@ func TestWhoStamps(t *testing.T) {
 	d := exampleDatabase(t)
 	exec(t, d.Pool, hasMarked(mail, theEvent))
 	const shopAudits = "UPDATE events.outbox_group SET stamps = true WHERE name = 'shop'"
+	const unnamedAudits = "INSERT INTO events.outbox_group (name, number, stamps) VALUES ('', 0, true)"
 	unnamedGroup := subscribes(legacy) + ";" + hasMarked(legacy, theEvent)
 	for _, c := range []struct {
 		name         string
@@ -85,9 +91,12 @@ func TestWhoStamps(t *testing.T) {
 	}{
 		{name: "any named group", group: "catalogue", want: true},
 		{name: "the unnamed group", given: given{unnamedGroup}, want: true},
-		{name: "not an unnamed group without subscribers"},
-		{name: "not an unnamed group whose subscriber is missing", given: given{unnamedGroup, subscriberHas(legacy, goneMissing)}},
-		{name: "no named group beside the unnamed one", given: given{unnamedGroup}, group: "shop"},
+		{name: "a named group beside the unnamed one", given: given{unnamedGroup}, group: "shop", want: true},
+		{name: "no named group beside a row reader", given: given{unnamedGroup, subscriberHas(legacy, readsRows)}, group: "shop"},
+		{name: "nor the unnamed group", given: given{unnamedGroup, subscriberHas(legacy, readsRows)}},
+		{name: "the unnamed group that audits", given: given{unnamedGroup, unnamedAudits}, hooked: true, want: true},
+		{name: "no named group beside it", given: given{unnamedGroup, unnamedAudits}, group: "shop"},
+		{name: "not the unnamed group beside one that audits", given: given{unnamedGroup, shopAudits}},
 		{name: "the group that audits", given: given{shopAudits}, group: "shop", hooked: true, want: true},
 		{name: "not its replica without the hook", given: given{shopAudits}, group: "shop"},
 		{name: "no group beside the one that audits", given: given{shopAudits}, group: "catalogue", hooked: true},
@@ -99,7 +108,7 @@ func TestWhoStamps(t *testing.T) {
 				t.Errorf("NextToStamp finds work = %t, want %t", got, c.want)
 			}
 			params := eventsdb.StampParams{GroupName: c.group, Hooked: c.hooked, FromID: theEvent, ToID: theEvent}
-			equal(t, "stamped events", must(q.Stamp(t.Context(), params))(t), theEventIf(c.want))
+			equal(t, "stamped events", must(q.Stamp(t.Context(), params))(t).Ids, theEventIf(c.want))
 		})
 	}
 }
@@ -128,14 +137,6 @@ func TestNextToStamp(t *testing.T) {
 			}
 		})
 	}
-
-	t.Run("the unnamed group ignores the marks of others", func(t *testing.T) {
-		tx := begin(t, d, subscribes(legacy), hasMarked(legacy, theEvent))
-		got := nextToStamp(t, eventsdb.New(tx), eventsdb.NextToStampParams{PageSize: 10})
-		if got != 1 {
-			t.Errorf("block = %d, want 1: only a named group has marks in block 0", got)
-		}
-	})
 }
 
 // TestFinishedBlocksAgreeWithStamp compares the two copies of the rule for a finished event. The
@@ -148,11 +149,7 @@ func TestFinishedBlocksAgreeWithStamp(t *testing.T) {
 	for seed := range uint64(40) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		oneOf := func(choices ...string) string { return choices[random.IntN(len(choices))] }
-		group := oneOf("shop", "")
-		names := []string{mail, crm, search}
-		if group == "" {
-			names = []string{legacy, "slow", mail}
-		}
+		names := []string{mail, search, legacy}
 		tx := begin(t, d)
 		for _, name := range names {
 			exec(t, tx, subscribes(name), subscriberHas(name, oneOf("patterns = '{%}'", "patterns = '{Pl%,Sent}'", "patterns = '{}'", otherTypes)),
@@ -168,14 +165,17 @@ func TestFinishedBlocksAgreeWithStamp(t *testing.T) {
 					exec(t, tx, hasMarked(name, id))
 				}
 			}
+			if random.IntN(6) == 0 {
+				exec(t, tx, owes(mail, id, oneOf(resend, retry, deadLetter)))
+			}
 		}
 
 		q := eventsdb.New(tx)
-		params := eventsdb.FinishedBlocksParams{GroupName: group, PageSize: 1 + random.Int32N(blocks), MostBlocks: 1 + random.Int32N(4)}
+		params := eventsdb.FinishedBlocksParams{PageSize: 1 + random.Int32N(blocks), MostBlocks: 1 + random.Int32N(4)}
 		found := finishedBlocks(t, q, params)
 		var want []int64
 		for block := int64(-2); block < blocks; block++ {
-			stamped := must(q.Stamp(t.Context(), eventsdb.StampParams{GroupName: group, FromID: block << 10, ToID: block<<10 + 1023}))(t)
+			stamped := must(q.Stamp(t.Context(), eventsdb.StampParams{FromID: block << 10, ToID: block<<10 + 1023}))(t).Ids
 			if len(stamped) > 0 {
 				want = append(want, block)
 			}
@@ -216,7 +216,7 @@ func finishedBlocks(t *testing.T, q *eventsdb.Queries, params eventsdb.FinishedB
 // Stamp would take such a dead letter for finished, but only an operator's retry should lead to it.
 func TestFinishedBlocksSkipDeadLetters(t *testing.T) {
 	t.Parallel()
-	tx := begin(t, exampleDatabase(t), subscribes(legacy), hasMarked(legacy, sameBit), hasMarked(legacy, theEvent), eventHas(sameBit, isDead))
+	tx := begin(t, exampleDatabase(t), hasMarked(mail, sameBit), hasMarked(mail, theEvent), eventHas(sameBit, isDead))
 	got := finishedBlocks(t, eventsdb.New(tx), eventsdb.FinishedBlocksParams{PageSize: 1, MostBlocks: 1})
 	equal(t, "finished blocks", got, []int64{theEvent >> 10})
 }

@@ -22,7 +22,7 @@ func TestSettleIsLinearInSubscribers(t *testing.T) {
 	cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { plans.WriteString(n.Message) }
 	conn := must(pgx.ConnectConfig(t.Context(), cfg))(t)
 	defer conn.Close(t.Context())
-	exec(t, conn, "INSERT INTO events.outbox_subscriber (name, group_name) SELECT 'g/' || i, 'g' FROM generate_series(0, 199) i",
+	exec(t, conn, "INSERT INTO events.outbox_subscriber (name, group_name, since) SELECT 'g/' || i, 'g', '-infinity' FROM generate_series(0, 199) i",
 		"LOAD 'auto_explain'", "SET auto_explain.log_min_duration = 0", "SET auto_explain.log_level = notice",
 		"SET auto_explain.log_analyze = on", "SET auto_explain.log_nested_statements = on")
 
@@ -58,19 +58,15 @@ func TestRetriesOfManySubscribersCostOtherAggregatesOneLookup(t *testing.T) {
 		SELECT id, i, aggregate_type, aggregate_id, false FROM events.outbox, generate_series(1, 20) i WHERE id = 1`)
 	failing := value[[]string](t, conn, "SELECT array_agg(subscriber) FROM events.outbox_owed")
 	session := ownerSession(t, d)
-	for name, fetch := range map[string]func(*eventsdb.Queries, []string) error{
-		"FetchTail": func(q *eventsdb.Queries, blockable []string) error {
+	fetch := func(blockable []string) plan {
+		return session.explain(t, func(q *eventsdb.Queries) error {
 			return ignored(q.FetchTail(t.Context(), eventsdb.FetchTailParams{Cursor: 1, PageSize: 50, Blockable: blockable}))
-		},
-		"FetchTailOfGroup": func(q *eventsdb.Queries, blockable []string) error {
-			return ignored(q.FetchTailOfGroup(t.Context(), eventsdb.FetchTailOfGroupParams{Cursor: 1, PageSize: 50, Blockable: blockable}))
-		},
-	} {
-		one := session.explain(t, func(q *eventsdb.Queries) error { return fetch(q, failing[:1]) })
-		all := session.explain(t, func(q *eventsdb.Queries) error { return fetch(q, failing) })
-		if all.buffers() > 2*one.buffers() {
-			t.Errorf("%s read %d pages for 20 subscribers, want about %d, as for one\n%s", name, all.buffers(), one.buffers(), all)
-		}
+		})
+	}
+	one := fetch(failing[:1])
+	all := fetch(failing)
+	if all.buffers() > 2*one.buffers() {
+		t.Errorf("read %d pages for 20 subscribers, want about %d, as for one\n%s", all.buffers(), one.buffers(), all)
 	}
 }
 
@@ -79,8 +75,8 @@ func TestStampChecksAStoppedGroupOncePerEvent(t *testing.T) {
 	conn := pgtest.Database(t).Connect(t)
 	// The stopped group wants the first 50 events, and not the last.
 	exec(t, conn, "SELECT events.publish('order', i, 'Type' || i, '{}') FROM generate_series(1, 51) i",
-		`INSERT INTO events.outbox_subscriber (name, group_name, patterns)
-		SELECT g || '/' || i, g, ARRAY['Type' || i] FROM unnest(ARRAY['running', 'stopped']) g, generate_series(1, 50) i`,
+		`INSERT INTO events.outbox_subscriber (name, group_name, patterns, since)
+		SELECT g || '/' || i, g, ARRAY['Type' || i], '-infinity' FROM unnest(ARRAY['running', 'stopped']) g, generate_series(1, 50) i`,
 		"INSERT INTO events.outbox_mark SELECT name, 0, ~0::bit(1024) FROM events.outbox_subscriber WHERE group_name = 'running'")
 	params := eventsdb.StampParams{GroupName: "running", ToID: 1023}
 
@@ -90,5 +86,5 @@ func TestStampChecksAStoppedGroupOncePerEvent(t *testing.T) {
 			t.Errorf("each event is tested against %v subscribers, want one test for the stopped group\n%s", n.Removed, p)
 		}
 	})
-	equal(t, "stamped events", must(eventsdb.New(conn).Stamp(t.Context(), params))(t), []int64{51})
+	equal(t, "stamped events", must(eventsdb.New(conn).Stamp(t.Context(), params))(t).Ids, []int64{51})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
-const deadLetter = "(next_retry_at = 'infinity' OR id IN (SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at = 'infinity'))"
+const deadLetter = "id IN (SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at = 'infinity')"
 
 // A transaction is repeated only so often. So an event that is at fault becomes a dead letter, even
 // if no other event succeeds in the meantime.

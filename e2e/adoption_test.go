@@ -129,9 +129,11 @@ func TestPilotLeavesEventsToThePoller(t *testing.T) {
 
 	// The operator retires the poller too early. Its events wait for the next subscriber.
 	p.retirePoller()
-	p.rows(2, "published_at IS NULL")
+	p.rows(1, "published_at IS NOT NULL AND event_type = 'Ticket'")
+	p.awaitUnclaimed(5)
 	p.start(outbox.Config{Group: "billing"}, "billing=Paid")
 	p.wait(t, "billing", 5)
+	p.rows(2, "published_at IS NULL")
 	p.rows(2, untouchedDead)
 }
 

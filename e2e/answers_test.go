@@ -136,7 +136,7 @@ func TestAnswersAcrossDeploys(t *testing.T) {
 	for name, c := range map[string]struct {
 		group  string
 		others []string
-	}{"lone": {}, "unnamed": {"", []string{"other=Odd"}}, "named": {group: "shop"}} {
+	}{"unnamed": {"", []string{"other=Odd"}}, "named": {group: "shop"}} {
 		t.Run(name, func(t *testing.T) {
 			p := newPrograms(t)
 			mail := groups.Stored(c.group, "mail")
@@ -188,13 +188,11 @@ func TestAnswersAfterARollingDeploy(t *testing.T) {
 		old, new []string
 		gains    string // the subscriber that the new release subscribes to Paid
 	}{
-		"a type in a named group":         {"shop", []string{"mail=Placed"}, []string{"mail=Placed", "mail=Paid"}, "mail"},
-		"a wider type":                    {"shop", []string{"mail=Placed"}, []string{"mail=P*"}, "mail"},
-		"a subscriber in a named group":   {"shop", []string{"mail=Placed"}, []string{"mail=Placed", "ledger=Paid"}, "ledger"},
-		"a type of a lone subscriber":     {"", []string{"mail=Placed"}, []string{"mail=Placed", "mail=Paid"}, "mail"},
-		"a type beside all types":         {"", []string{"all", "mail=Placed"}, []string{"all", "mail=Placed", "mail=Paid"}, "mail"},
-		"a subscriber beside a lone one":  {"", []string{"all"}, []string{"all", "ledger=Paid"}, "ledger"},
-		"a subscriber beside several old": {"", []string{"all", "mail=Placed"}, []string{"all", "mail=Placed", "ledger=Paid"}, "ledger"},
+		"a type in a named group":           {"shop", []string{"mail=Placed"}, []string{"mail=Placed", "mail=Paid"}, "mail"},
+		"a wider type":                      {"shop", []string{"mail=Placed"}, []string{"mail=P*"}, "mail"},
+		"a subscriber in a named group":     {"shop", []string{"mail=Placed"}, []string{"mail=Placed", "ledger=Paid"}, "ledger"},
+		"a type beside all types":           {"", []string{"all", "mail=Placed"}, []string{"all", "mail=Placed", "mail=Paid"}, "mail"},
+		"a subscriber in the unnamed group": {"", []string{"all"}, []string{"all", "ledger=Paid"}, "ledger"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPrograms(t)
@@ -203,9 +201,8 @@ func TestAnswersAfterARollingDeploy(t *testing.T) {
 			old := p.start(cfg, d.old...)
 			p.emit("Paid")
 			p.allPublished()
-			if d.group != "" { // published_at does not wait for a subscriber that skips the event
-				p.rows(1, "EXISTS (SELECT FROM events.outbox_bit('shop/mail', id))")
-			}
+			// published_at does not wait for a subscriber that skips the event.
+			p.rows(1, "NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE NOT EXISTS (SELECT FROM events.outbox_bit(s.name, id)))")
 			standby := p.start(cfg, d.new...)
 			p.emit("Paid")
 			p.allPublished()
@@ -226,32 +223,32 @@ func TestAnswersAfterARollingDeploy(t *testing.T) {
 	}
 }
 
-func TestAnswersForDeadLettersInRows(t *testing.T) {
+func TestAnswersForDeadLettersAcrossGroupRenames(t *testing.T) {
 	p := newPrograms(t)
-	// The relay lags behind, so deleted dead letters become published.
+	// The relay lags behind, so all events stay unpublished.
 	p.runOnce("relay", "relay=*")
 	p.emit("Paid", "Paid", "Paid", "Paid")
 	p.runOnce("", "mail=Paid!")
-	p.discard(states.Part{Event: 1})
-	p.db.Exec(t, "DELETE FROM events.outbox WHERE id = 2")
-	p.redrive(states.Part{Event: 3})
+	p.discard(states.Part{Event: 1, Subscriber: "mail"})
+	p.db.Exec(t, "DELETE FROM events.outbox WHERE id = 2") // It skips a dead letter.
+	p.redrive(states.Part{Event: 3, Subscriber: "mail"})
 	p.runOnce("", "mail=Paid")
-	p.answers("mail", "x?Do")
+	p.answers("mail", "xoDo")
 
-	p.runOnce("", "mail=Paid", "late=Paid")
-	p.answers("late", "----")
-	p.discard(p.deadLetters(1)...)
+	p.runOnce("", "mail=Paid", "late=Paid") // It begins with the events that the relay lacks.
+	p.answers("late", "DDDD")
+	p.discard(p.deadLetters(2)...)
 	_, err := actions.RenameGroup(t.Context(), p.db.Pool, "", "shop")
 	p.must(err)
 	p.emit("Paid")
 	p.runOnce("shop", "mail=Paid", "late=Paid")
-	p.answers("shop/mail", "x?DxD")
+	p.answers("shop/mail", "xxDxD")
 
 	_, err = actions.RenameGroup(t.Context(), p.db.Pool, "shop", "")
 	p.must(err)
 	p.must(actions.Rename(t.Context(), p.db.Pool, "mail", "renamed/mail"))
-	p.answers("renamed/mail", "x?DxD")
-	p.answers("late", "----D")
+	p.answers("renamed/mail", "xxDxD")
+	p.answers("late", "DDDDD")
 }
 
 func TestAnswersForMissingAndForgottenSubscribers(t *testing.T) {
@@ -274,27 +271,13 @@ func TestAnswersForMissingAndForgottenSubscribers(t *testing.T) {
 	p.answers("shop/mail", "??--D")
 }
 
-// Naming a group sets a missing subscriber's bit for a dead letter that it has never read.
-func TestAnswersForADeadLetterThatWasPassed(t *testing.T) {
-	p := newPrograms(t)
-	p.runOnce("", "all=*", "mail=Odd")
-	p.emit("Odd")
-	p.runOnce("", "all=*!")
-	p.runOnce("", "other=Paid")
-	_, err := actions.RenameGroup(t.Context(), p.db.Pool, "", "shop")
-	p.must(err)
-	p.answers("shop/mail", "o")
-	p.runOnce("shop", "other=Paid", "mail=Paid")
-	p.answers("shop/mail", "?")
-}
-
 func TestAnswersForAnAdoptedTable(t *testing.T) {
 	p := adopted(t)
 	p.runOnce("shop", "mail=Paid")
 	p.answers(groups.OwnPoller, "?oo")
 	p.retirePoller()
 	p.answers("shop/mail", "?o-")
-	p.redrive(states.Part{Event: 2})
+	p.redrive(states.Part{Event: 2, Subscriber: groups.OwnPoller})
 	p.runOnce("shop", "mail=Paid")
 	p.answers("shop/mail", "?D-")
 }
@@ -315,8 +298,8 @@ func TestAnswersForReceivedEvents(t *testing.T) {
 	p.answers("mail", "DDD")
 	p.answers("relay", "D-D")
 
-	// An earlier release registers other types, and delivers.
-	p.db.Exec(t, "UPDATE events.outbox_subscriber SET types = '{P*}', patterns = '{P%}' WHERE name = 'relay'")
+	// An earlier release registers other types, and delivers as a row reader.
+	p.db.Exec(t, "UPDATE events.outbox_subscriber SET types = '{P*}', patterns = '{P%}', since = 'infinity' WHERE name = 'relay'")
 	p.db.Exec(t, "DELETE FROM events.outbox_subscriber WHERE name = 'mail'")
 	receive()
 	p.emit("Odd")

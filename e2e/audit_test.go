@@ -45,10 +45,7 @@ func testWorkerAudits(t *testing.T, group string) {
 			}))
 		})
 		const events = 200
-		wantPublished := events
-		if group == "" { // A lone subscriber's dead letters stay unpublished.
-			wantPublished -= events / 10
-		}
+		const wantPublished = events - events/10 // Dead letters stay unpublished.
 		for range events {
 			publish1(t, db.Pool, newMessage("Placed"))
 		}
@@ -87,17 +84,12 @@ func testWorkerAudits(t *testing.T, group string) {
 		}
 		publish1(t, db.Pool, newMessage("Placed"))
 		receive(t, events)
-		unsettled := 0
-		if group == "" { // Only published_at can record a lone subscriber's delivery.
-			unsettled = 1
-		}
 		pgtest.Eventually(t, func() error {
 			switch h := w.Health(); {
 			case !h.Degraded:
 				return fmt.Errorf("health = %+v, want it degraded: the audit table is gone", h)
-			case h.Unsettled != unsettled:
-				return fmt.Errorf("%d outcomes are unsettled, want %d: only a lone subscriber needs published_at",
-					h.Unsettled, unsettled)
+			case h.Unsettled != 0:
+				return fmt.Errorf("%d outcomes are unsettled, want 0: a delivery needs no published_at", h.Unsettled)
 			case !strings.Contains(h.Reason, "audit.events"):
 				return fmt.Errorf("reason = %q, want it to name the missing table audit.events", h.Reason)
 			}

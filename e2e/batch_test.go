@@ -37,65 +37,61 @@ func TestBatches(t *testing.T) {
 		poison = 700
 	)
 	for _, aggregates := range []int{1, 300} {
-		for name, l := range layouts {
-			for _, named := range []bool{true, false} {
-				t.Run(fmt.Sprintf("%d aggregates, %s, the failure is named: %t", aggregates, name, named), func(t *testing.T) {
-					t.Parallel()
-					db := pgtest.Database(t)
-					var g got
-					var mu sync.Mutex
-					largest := 0
-					var spoilt atomic.Int64 // batches that mixed the rejected event with others
-					startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond), MaxAttempts: 3, Group: orUnnamed(l.group)}, func(w *outbox.Worker) {
-						w.Subscribe("Happened", "broker", batches(func(_ context.Context, list []*outbox.Event) error {
-							// The wait for the broker's acknowledgement.
-							time.Sleep(time.Millisecond)
-							mu.Lock()
-							largest = max(largest, len(list))
-							mu.Unlock()
-							var some outbox.BatchError
-							refused := slices.IndexFunc(list, func(e *outbox.Event) bool { return e.ID == poison })
-							if refused >= 0 && len(list) > 1 {
-								spoilt.Add(1)
-							}
-							if refused >= 0 && !named {
-								return errors.New("something in it is refused")
-							}
-							stopped := make(map[uuid.UUID]bool)
-							for i, e := range list {
-								if i == refused {
-									some.Fail(i, errors.New("refused"))
-									stopped[e.AggregateID] = true
-								} else if !stopped[e.AggregateID] {
-									g.take("broker", e)
-									some.Fail(i, nil)
-								}
-							}
-							return some.Err()
-						}))
-						for range l.others {
-							w.Subscribe("Happened", "other", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
+		for _, named := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%d aggregates, the failure is named: %t", aggregates, named), func(t *testing.T) {
+				t.Parallel()
+				db := pgtest.Database(t)
+				var g got
+				var mu sync.Mutex
+				largest := 0
+				var spoilt atomic.Int64 // batches that mixed the rejected event with others
+				startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(time.Millisecond), MaxAttempts: 3}, func(w *outbox.Worker) {
+					w.Subscribe("Happened", "broker", batches(func(_ context.Context, list []*outbox.Event) error {
+						// The wait for the broker's acknowledgement.
+						time.Sleep(time.Millisecond)
+						mu.Lock()
+						largest = max(largest, len(list))
+						mu.Unlock()
+						var some outbox.BatchError
+						refused := slices.IndexFunc(list, func(e *outbox.Event) bool { return e.ID == poison })
+						if refused >= 0 && len(list) > 1 {
+							spoilt.Add(1)
 						}
-					})
-					if _, err := db.Pool.Exec(t.Context(), insertMany, events, aggregates); err != nil {
-						t.Fatal(err)
-					}
-					g.wait(t, "broker", events-1)
-					awaitFailures(t, db, 1, fmt.Sprint("dead AND id = ", poison))
-					eventually(t, db.Pool, events-1, isDelivered)
-					if g.again > 0 {
-						t.Errorf("%d events came again", g.again)
-					}
-					// An event that is fetched again after a suspected outage may join another
-					// batch.
-					if n := spoilt.Load(); n > 3 {
-						t.Errorf("the refused event was in %d batches, and each cost its aggregate a retry", n)
-					}
-					if largest < 10 {
-						t.Errorf("no batch had more than %d events", largest)
-					}
+						if refused >= 0 && !named {
+							return errors.New("something in it is refused")
+						}
+						stopped := make(map[uuid.UUID]bool)
+						for i, e := range list {
+							if i == refused {
+								some.Fail(i, errors.New("refused"))
+								stopped[e.AggregateID] = true
+							} else if !stopped[e.AggregateID] {
+								g.take("broker", e)
+								some.Fail(i, nil)
+							}
+						}
+						return some.Err()
+					}))
+					w.Subscribe("Happened", "other", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 				})
-			}
+				if _, err := db.Pool.Exec(t.Context(), insertMany, events, aggregates); err != nil {
+					t.Fatal(err)
+				}
+				g.wait(t, "broker", events-1)
+				awaitFailures(t, db, 1, fmt.Sprint("dead AND id = ", poison))
+				eventually(t, db.Pool, events-1, isDelivered)
+				if g.again > 0 {
+					t.Errorf("%d events came again", g.again)
+				}
+				// An event that is fetched again after a suspected outage may join another
+				// batch.
+				if n := spoilt.Load(); n > 3 {
+					t.Errorf("the refused event was in %d batches, and each cost its aggregate a retry", n)
+				}
+				if largest < 10 {
+					t.Errorf("no batch had more than %d events", largest)
+				}
+			})
 		}
 	}
 }

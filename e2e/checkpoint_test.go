@@ -154,13 +154,13 @@ func TestOpenDeleteHoldsNoMarks(t *testing.T) {
 // A pooled worker gets no notifications, and its fallback poll never comes in this test.
 func TestPooledWorkerNoticesRetry(t *testing.T) {
 	p := newPrograms(t)
-	p.db.Exec(t, `SELECT setval('events.outbox_id_seq', 1000000000);
-		INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, last_error, next_retry_at)
-		VALUES ('thing', gen_random_uuid(), 'Happened', '{}', 10, '422', 'infinity')`)
+	p.db.Exec(t, "SELECT setval('events.outbox_id_seq', 1000000000)")
 	p.publish(1)
-	p.start(outbox.Config{Pooled: true, Group: unnamed}, "lone")
+	p.runOnce("shop", "mail=*!")
+	p.publish(1)
+	p.start(outbox.Config{Pooled: true, Group: "shop"}, "mail")
 	p.rows(1, "published_at IS NOT NULL")
-	_, err := admin.Retry(t.Context(), p.db.Pool, []admin.Part{{Event: 1_000_000_001}}, admin.Order{})
+	_, err := admin.Retry(t.Context(), p.db.Pool, p.deadLetters(1), admin.Order{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -92,11 +92,11 @@ type attempt struct {
 }
 
 // check lets h handle one event.
-func (want attempt) check(t *testing.T, db *pgtest.DB, group string, h outbox.Handler, middleware ...outbox.Middleware) {
+func (want attempt) check(t *testing.T, db *pgtest.DB, h outbox.Handler, middleware ...outbox.Middleware) {
 	t.Helper()
 	db.Exec(t, "CREATE TABLE effect (event BIGINT UNIQUE DEFERRABLE INITIALLY DEFERRED)")
 	backlog(t, db, "Paid", 1)
-	w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(group)}))
+	w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,10 +128,6 @@ func openSQL(t *testing.T, db *pgtest.DB) *sql.DB {
 
 func TestTypedTxDeliversOnlyWhatItCommits(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Pooler)
-	inBothGroups(t, testTypedTxDeliversOnlyWhatItCommits)
-}
-
-func testTypedTxDeliversOnlyWhatItCommits(t *testing.T, group string) {
 	t.Parallel()
 	const ended = "must not commit or roll back"
 	const nested = "remove the call of Complete"
@@ -155,14 +151,14 @@ func testTypedTxDeliversOnlyWhatItCommits(t *testing.T, group string) {
 		t.Run(name+" with pgx", func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			c.want.check(t, db, group, outbox.TypedTx(appPool(t, db), func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
+			c.want.check(t, db, outbox.TypedTx(appPool(t, db), func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ any) error {
 				return scriptedPGX(ctx, tx).run(ctx, db, c.steps)
 			}))
 		})
 		t.Run(name+" with sql", func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			c.want.check(t, db, group, outbox.TypedSQLTx(openSQL(t, db), func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, _ any) error {
+			c.want.check(t, db, outbox.TypedSQLTx(openSQL(t, db), func(ctx context.Context, tx *sql.Tx, _ *outbox.Event, _ any) error {
 				return scriptedSQL(ctx, tx).run(ctx, db, c.steps)
 			}))
 		})
@@ -172,10 +168,6 @@ func testTypedTxDeliversOnlyWhatItCommits(t *testing.T, group string) {
 const notCommitted = "was not committed"
 
 func TestCompleteCountsOnlyIfCommitted(t *testing.T) {
-	testCompleteCountsOnlyIfCommitted(t, defaultGroup)
-}
-
-func testCompleteCountsOnlyIfCommitted(t *testing.T, group string) {
 	t.Parallel()
 	commits := script{stepComplete, stepBook, stepCommit}
 	rollsBack := script{stepComplete, stepBook, stepRollback}
@@ -202,7 +194,7 @@ func testCompleteCountsOnlyIfCommitted(t *testing.T, group string) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			pool := appPool(t, db)
-			c.want.check(t, db, group, outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
+			c.want.check(t, db, outbox.HandlerFunc(func(ctx context.Context, _ *outbox.Event) error {
 				for _, steps := range c.transactions {
 					tx, err := pool.Begin(ctx)
 					if err != nil {
@@ -229,7 +221,7 @@ func TestMiddlewareMayOwnTheTransaction(t *testing.T) {
 			pool := appPool(t, db)
 			var tx pgx.Tx
 			handler := outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error { return bookOnce(ctx, tx, e) })
-			want.check(t, db, defaultGroup, handler, func(next outbox.Handler) outbox.Handler {
+			want.check(t, db, handler, func(next outbox.Handler) outbox.Handler {
 				return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) (err error) {
 					tx, err = pool.Begin(ctx)
 					if err != nil {
@@ -254,9 +246,9 @@ func TestOnlyMiddlewareMayDropTheErrorOfTypedTx(t *testing.T) {
 		})
 	}
 	db := pgtest.Database(t)
-	attempt{failure: notCommitted}.check(t, db, defaultGroup, dropError(outbox.TypedTx(appPool(t, db), fail)))
+	attempt{failure: notCommitted}.check(t, db, dropError(outbox.TypedTx(appPool(t, db), fail)))
 	db = pgtest.Database(t)
-	attempt{}.check(t, db, defaultGroup, outbox.TypedTx(appPool(t, db), fail), dropError)
+	attempt{}.check(t, db, outbox.TypedTx(appPool(t, db), fail), dropError)
 }
 
 // The receipt of the first handler makes the second one skip the event.
@@ -293,7 +285,7 @@ func TestSecondTypedTxIsNotSkippedSilently(t *testing.T) {
 					return scriptedSQL(ctx, tx).exec(stepBook)
 				}),
 			}
-			want.check(t, db, defaultGroup, outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+			want.check(t, db, outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 				for name := range strings.FieldsSeq(calls) {
 					if err := handlers[name].Handle(ctx, e); err != nil {
 						return err

@@ -49,7 +49,7 @@ func TestConversions(t *testing.T) {
 			r.settlesAt("crm: 1 2 7; ledger: 1 3 4 5 6 7; mail: 3 7")
 			r.isFinished()
 		}},
-		{"deliveries", "a lone subscriber gets nothing again", func(r release) {
+		{"deliveries", "the only remaining subscriber gets nothing again", func(r release) {
 			r.deploy("", "mail=Paid,Booked")
 			r.settlesAt("mail: 3")
 			r.retryDead(allDead)
@@ -108,9 +108,14 @@ func TestDeliveriesStayBesideLaterWorkers(t *testing.T) {
 		r := release{t, pgtest.Database(t)}
 		stop := r.deploy(group, "crm=Paid")
 		stop()
+		r.undoLastMigration()
 		r.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, last_error, next_retry_at)
 			VALUES ('order', gen_random_uuid(), 'Booked', '{}', 10, 'ledger: refused', 'infinity');
 			INSERT INTO events.outbox_delivery VALUES (1, 'mail', false), (1, 'ledger', true)`)
+		r.migrate()
+		r.must(r.none("converted", `SELECT name FROM events.outbox_subscriber WHERE name IN ('mail', 'ledger')
+			UNION SELECT subscriber FROM events.outbox_owed WHERE subscriber IN ('mail', 'ledger')`))
+		eventually(t, r.db.Pool, 1, "published_at IS NULL AND retry_count = 10 AND next_retry_at = 'infinity'")
 		r.repeatLastMigration()
 	}
 }
@@ -119,10 +124,14 @@ func TestDeliveriesStayBesideLaterWorkers(t *testing.T) {
 func (r release) repeatLastMigration() {
 	const rows = "SELECT * FROM stored_rows() WHERE relation <> 'events.outbox_migrations'"
 	r.exec(storedRows + "; CREATE TABLE converted AS " + rows)
-	_, err := migrations.Down(r.Context(), r.db.Connect(r).Config())
-	r.must(err)
+	r.undoLastMigration()
 	r.migrate()
 	r.must(r.none("changed by a second conversion", rows+" EXCEPT TABLE converted"))
+}
+
+func (r release) undoLastMigration() {
+	_, err := migrations.Down(r.Context(), r.db.Connect(r).Config())
+	r.must(err)
 }
 
 // deploy starts a worker with subscribers such as "mail=Paid,Booked crm=Paid".
@@ -145,11 +154,13 @@ func (r release) deploy(group, subscribers string) (stop func()) {
 }
 
 // settlesAt waits until no running subscriber has work left, and the calls are as wanted. A
-// repeated event is listed twice.
+// repeated event is listed twice. A missing subscriber's retry keeps its event unpublished.
 func (r release) settlesAt(want string) {
 	r.Helper()
 	pgtest.Eventually(r, func() error {
 		err := r.none("still due", `SELECT id FROM events.outbox WHERE published_at IS NULL AND next_retry_at < 'infinity'
+			EXCEPT SELECT outbox_id FROM events.outbox_owed JOIN events.outbox_subscriber ON name = subscriber
+			WHERE next_retry_at < 'infinity' AND missing_since IS NOT NULL
 			UNION SELECT outbox_id FROM events.outbox_owed JOIN events.outbox_subscriber ON name = subscriber
 			WHERE next_retry_at < 'infinity' AND missing_since IS NULL`)
 		if got := r.bySubscriber("SELECT subscriber, event_id FROM calls"); got != want {

@@ -124,7 +124,7 @@ func TestStatementBudget(t *testing.T) {
 	}
 	busy := maps.Clone(idle)
 	maps.Copy(busy, map[string]quota{
-		"FetchNewOfGroup":      {senders: workers, interval: second, perEvent: workers},
+		"FetchNew":             {senders: workers, interval: second, perEvent: workers},
 		"Members":              {senders: workers, interval: 4 * second},
 		"Settle":               {perEvent: groups},
 		"Stamp":                {senders: workers, interval: 100 * time.Millisecond},
@@ -169,18 +169,16 @@ func TestStatementBudget(t *testing.T) {
 
 // A replica that is not the leader keeps only its spare connection while it is idle. It still moves
 // scheduled events when the leader freezes, and takes over when the leader is killed.
-func TestIdleReplica(t *testing.T) { inBothGroups(t, testIdleReplica) }
-
-func testIdleReplica(t *testing.T, group string) {
+func TestIdleReplica(t *testing.T) {
 	withoutPooler(t, "it counts the pool's connections on the server")
 	t.Parallel()
 	db := pgtest.Database(t)
 	proxy := db.Proxy(t)
 	_, handler := collect()
 	subscribe := func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "mail", handler) }
-	leader := startWorker(t, outbox.Config{DatabaseURL: db.Through(t, proxy), Group: orUnnamed(group)}, subscribe)
+	leader := startWorker(t, outbox.Config{DatabaseURL: db.Through(t, proxy)}, subscribe)
 	const options = "&application_name=replica&pool_max_conn_idle_time=1100ms&pool_health_check_period=100ms"
-	replica := startWorker(t, outbox.Config{DatabaseURL: db.URL + options, Group: orUnnamed(group)}, subscribe)
+	replica := startWorker(t, outbox.Config{DatabaseURL: db.URL + options}, subscribe)
 	waitPartitions(t, []*running{leader, replica}, "[32 32]")
 	pgtest.Eventually(t, func() error {
 		var open int

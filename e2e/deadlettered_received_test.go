@@ -74,7 +74,7 @@ func TestReceivedEventThatAnotherGroupHandles(t *testing.T) {
 		"an older worker for a pattern":   {types: "Order*", set: "received = NULL", handled: "OrderPaid"},
 		"an older worker dropped a type":  {types: "*", set: `received = '{"*": true, "Sent": true}'`},
 		"an older worker added a type":    {types: "*", set: "types = '{*,Sent}'"},
-		"a former unnamed subscriber":     {group: unnamed, types: "*", set: "missing_since = now()"},
+		"a missing subscriber":            {types: "*", set: "missing_since = now()", handled: "OrderPaid"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -130,7 +130,7 @@ func TestReplayOfAnUnhandledReceivedEvent(t *testing.T) {
 			relay := startRelay(t, db)
 			diesAtRelay(t, db, "OrderPaid")
 			awaitFailures(t, db, 1, "dead AND last_error LIKE '%nobody handles%replay the event to them, and then discard%'")
-			eventually(t, db.Pool, 1, "published_at IS NOT NULL")
+			eventually(t, db.Pool, 1, "published_at IS NULL AND retry_count >= 10 AND next_retry_at = 'infinity'")
 			expect.NoError(t, relay.stop()) // A running relay caches the other groups' types.
 
 			events, handler := collect()
@@ -148,6 +148,7 @@ func TestReplayOfAnUnhandledReceivedEvent(t *testing.T) {
 			_, err = actions.Discard(t.Context(), db.Pool, parts, admin.CopyTable(admin.Discarded), actions.Order{})
 			expect.NoError(t, err)
 			awaitFailures(t, db, 0, "true")
+			eventually(t, db.Pool, 0, "published_at IS NULL")
 		})
 	}
 }

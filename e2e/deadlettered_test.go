@@ -16,22 +16,13 @@ import (
 // The callback gets each dead letter of events.outbox_failures once, when the view already has it.
 func TestObserverLearnsOfDeadLetters(t *testing.T) {
 	t.Parallel()
-	for name, l := range layouts {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			testObserverLearnsOfDeadLetters(t, l)
-		})
-	}
-}
-
-func testObserverLearnsOfDeadLetters(t *testing.T, l layout) {
 	db := pgtest.Database(t)
 	var got []string
 	record := func(d outbox.DeadLetter) {
 		var recorded bool
 		err := db.Pool.QueryRow(context.Background(), `SELECT EXISTS (SELECT FROM events.outbox_failures
 			WHERE dead AND id = $1 AND last_error = $2 AND ($3 = '' OR subscriber = $4))`,
-			d.Event.ID, d.Error, d.Subscriber, groups.Stored(l.group, d.Subscriber)).Scan(&recorded)
+			d.Event.ID, d.Error, d.Subscriber, groups.Stored(defaultGroup, d.Subscriber)).Scan(&recorded)
 		if err != nil || !recorded {
 			t.Errorf("got the callback for %s with %q, but the view does not have that dead letter (%v)", d.Event.Type, d.Error, err)
 		}
@@ -47,7 +38,7 @@ func testObserverLearnsOfDeadLetters(t *testing.T, l layout) {
 		case e.Type == "OrderInvalid":
 			return outbox.Undeliverable(errors.New("no account"))
 		case e.Type == "OrderDeleted":
-			// A trigger would keep the event for a named group.
+			// A trigger would keep the event.
 			_, err := db.Pool.Exec(ctx, `SELECT set_config('session_replication_role', 'replica', true);
 				DELETE FROM events.outbox WHERE event_type = 'OrderDeleted'`)
 			return outbox.Undeliverable(errors.Join(errors.New("too late"), err))
@@ -60,15 +51,12 @@ func testObserverLearnsOfDeadLetters(t *testing.T, l layout) {
 	}
 	w := startWorker(t, outbox.Config{
 		DatabaseURL: db.URL,
-		Group:       orUnnamed(l.group),
 		Retry:       outbox.Ladder(time.Millisecond),
 		MaxAttempts: 2,
 		Observer:    outbox.Observer{DeadLettered: record},
 	}, func(w *outbox.Worker) {
-		for i := range l.others {
-			_, succeed := collect()
-			_ = w.Subscribe("OrderInvalid", fmt.Sprint("other", i), succeed)
-		}
+		_, succeed := collect()
+		_ = w.Subscribe("OrderInvalid", "other", succeed)
 		_ = w.Subscribe("Order*", "ledger", outbox.HandlerFunc(handle))
 	})
 

@@ -117,7 +117,7 @@ func TestDrain(t *testing.T) {
 				t.Fatal(err)
 			}
 			broken = false
-			db.Exec(t, "UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at > now(); UPDATE events.outbox_owed SET next_retry_at = now()")
+			db.Exec(t, makeRetriesDue)
 			if got := drains(t, w, 3, 0); time.Until(got.NextDue).Round(time.Hour) != 24*time.Hour {
 				t.Errorf("next due at %s, want the scheduled event", got.NextDue)
 			}
@@ -126,12 +126,10 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-func TestDrainWaitsForNoSubscriber(t *testing.T) { inBothGroups(t, testDrainWaitsForNoSubscriber) }
-
-func testDrainWaitsForNoSubscriber(t *testing.T, group string) {
+func TestDrainWaitsForNoSubscriber(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db)}, map[string]outbox.HandlerFunc{
 		"fine": takeEvent, "paused": takeEvent,
 		"away": func(context.Context, *outbox.Event) error { return outbox.Unavailable(errors.New("down")) },
 		"hasty": func(context.Context, *outbox.Event) error {
@@ -150,14 +148,12 @@ func testDrainWaitsForNoSubscriber(t *testing.T, group string) {
 	holdsNow(t, db, "SELECT max(retry_count) <= 1 FROM events.outbox_failures")
 }
 
-func TestDrainSaysWhyItStopsEarly(t *testing.T) { inBothGroups(t, testDrainSaysWhyItStopsEarly) }
-
-func testDrainSaysWhyItStopsEarly(t *testing.T, group string) {
+func TestDrainSaysWhyItStopsEarly(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(ctx context.Context, e *outbox.Event) (err error) {
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db)}, map[string]outbox.HandlerFunc{"test": func(ctx context.Context, e *outbox.Event) (err error) {
 		cancel()
 		if e.Type == "Cuts" {
 			_, err = db.Pool.Exec(ctx, `SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
@@ -177,14 +173,10 @@ func testDrainSaysWhyItStopsEarly(t *testing.T, group string) {
 
 // One type that fails like an outage must not keep the others waiting from run to run.
 func TestDrainProbesAReceiverThatSeemsAway(t *testing.T) {
-	inBothGroups(t, testDrainProbesAReceiverThatSeemsAway)
-}
-
-func testDrainProbesAReceiverThatSeemsAway(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	db.Exec(t, "SELECT events.publish('order', i, CASE WHEN i <= 40 THEN 'Fails' ELSE 'Placed' END) FROM generate_series(1, 43) i")
-	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Concurrency: 1, Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Concurrency: 1}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
 		if e.Type == "Fails" {
 			return dispatch.PerhapsUnavailable(errors.New("bad gateway"))
 		}
@@ -193,13 +185,11 @@ func testDrainProbesAReceiverThatSeemsAway(t *testing.T, group string) {
 	drains(t, w, 3, 40)
 }
 
-func TestDrainSitsOutShortPauses(t *testing.T) { inBothGroups(t, testDrainSitsOutShortPauses) }
-
-func testDrainSitsOutShortPauses(t *testing.T, group string) {
+func TestDrainSitsOutShortPauses(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var refused sync.Map
-	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
 		if _, before := refused.LoadOrStore(e.ID, true); e.Type == "Never" || e.Type == "Later" && !before {
 			return outbox.Throttled(time.Second, errors.New("slow down"))
 		}
@@ -216,10 +206,6 @@ func testDrainSitsOutShortPauses(t *testing.T, group string) {
 // Under cron, each run has to detect the outage again.
 func TestDrainsUseNoAttemptsInAnOutage(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
-	inBothGroups(t, testDrainsUseNoAttemptsInAnOutage)
-}
-
-func testDrainsUseNoAttemptsInAnOutage(t *testing.T, group string) {
 	t.Parallel()
 	failure := errors.New("bad gateway")
 	for name, tt := range map[string]struct {
@@ -237,7 +223,7 @@ func testDrainsUseNoAttemptsInAnOutage(t *testing.T, group string) {
 			publishApart(t, db, tt.events, "Paid")
 			var answer atomic.Pointer[error]
 			answer.Store(&tt.err)
-			cfg := outbox.Config{Pool: appPool(t, db), Retry: outbox.Ladder(200 * time.Millisecond), Group: orUnnamed(group)}
+			cfg := outbox.Config{Pool: appPool(t, db), Retry: outbox.Ladder(200 * time.Millisecond)}
 			w := newDrainer(t, cfg, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return *answer.Load() }})
 			for range 2 {
 				drain(t, w)
@@ -251,14 +237,10 @@ func testDrainsUseNoAttemptsInAnOutage(t *testing.T, group string) {
 }
 
 func TestDrainCountsTheAttemptsOfBadEvents(t *testing.T) {
-	inBothGroups(t, testDrainCountsTheAttemptsOfBadEvents)
-}
-
-func testDrainCountsTheAttemptsOfBadEvents(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	publishApart(t, db, 20, "Paid")
-	w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
+	w := newDrainer(t, outbox.Config{Pool: appPool(t, db)}, map[string]outbox.HandlerFunc{"test": func(_ context.Context, e *outbox.Event) error {
 		if e.ID <= 5 {
 			return dispatch.PerhapsUnavailable(errors.New("bad gateway"))
 		}
@@ -269,10 +251,6 @@ func testDrainCountsTheAttemptsOfBadEvents(t *testing.T, group string) {
 }
 
 func TestDrainReportsTheReceiversPause(t *testing.T) {
-	inBothGroups(t, testDrainReportsTheReceiversPause)
-}
-
-func testDrainReportsTheReceiversPause(t *testing.T, group string) {
 	t.Parallel()
 	failure := errors.New("come back in an hour")
 	for name, err := range map[string]error{
@@ -283,7 +261,7 @@ func testDrainReportsTheReceiversPause(t *testing.T, group string) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			publishApart(t, db, 300, "Paid")
-			w := newDrainer(t, outbox.Config{Pool: appPool(t, db), Group: orUnnamed(group)}, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return err }})
+			w := newDrainer(t, outbox.Config{Pool: appPool(t, db)}, map[string]outbox.HandlerFunc{"test": func(context.Context, *outbox.Event) error { return err }})
 			began := time.Now()
 			got := drain(t, w)
 			if got.NextDue.Before(began.Add(time.Hour)) || len(got.Waiting) != 1 {

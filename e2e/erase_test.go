@@ -21,7 +21,6 @@ func TestEraseUnderRunningWorkers(t *testing.T) {
 	t.Parallel()
 	for name, groups := range map[string][]string{
 		"named replicas":               {defaultGroup, defaultGroup},
-		"lone":                         {""},
 		"unnamed replicas and a group": {"", "", "crm"},
 	} {
 		t.Run(name, func(t *testing.T) {

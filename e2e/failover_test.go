@@ -31,7 +31,6 @@ var failovers = flag.Int("failovers", len(failoverKinds), "how many failovers Te
 // reissue is a scenario in which the database loses events while a worker is handling them. New
 // events then reuse the same ids, times, aggregates and types.
 type reissue struct {
-	group       string
 	subscribers []string
 	tx          bool  // the handlers are TypedTx
 	lostWith    error // the handlers' result for lost events
@@ -44,15 +43,15 @@ type reissue struct {
 	got map[string][]int
 }
 
-func reissues(group string) map[string]*reissue {
+func reissues() map[string]*reissue {
 	one := []string{"a"}
 	two := []string{"a", "b"}
 	return map[string]*reissue{
-		"one":         {group: group, subscribers: one},
-		"two":         {group: group, subscribers: two},
-		"typed_tx":    {group: group, subscribers: one, tx: true},
-		"one_retries": {group: group, subscribers: one, lostWith: errors.New("no")},
-		"two_give_up": {group: group, subscribers: two, lostWith: dispatch.Undeliverable(errors.New("no"))},
+		"one":         {subscribers: one},
+		"two":         {subscribers: two},
+		"typed_tx":    {subscribers: one, tx: true},
+		"one_retries": {subscribers: one, lostWith: errors.New("no")},
+		"two_give_up": {subscribers: two, lostWith: dispatch.Undeliverable(errors.New("no"))},
 	}
 }
 
@@ -84,7 +83,7 @@ func (r *reissue) start(t *testing.T, address string) {
 	r.release = make(chan struct{})
 	r.got = make(map[string][]int)
 	pool := poolOf(t, address, 2*reissueAggregates) // Handlers get half of it, and all run at once.
-	r.worker = startWorker(t, outbox.Config{DatabaseURL: address, PollInterval: time.Second, Group: orUnnamed(r.group)}, func(w *outbox.Worker) {
+	r.worker = startWorker(t, outbox.Config{DatabaseURL: address, PollInterval: time.Second}, func(w *outbox.Worker) {
 		w.Use(func(next outbox.Handler) outbox.Handler {
 			return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 				if bytes.Contains(e.Data, []byte("true")) {
@@ -158,9 +157,7 @@ func TestFailover(t *testing.T) {
 	withoutPooler(t, "the driver chooses the primary among two hosts")
 	t.Parallel()
 	for n := range *failovers {
-		// The groups take turns, so six failovers have each kind in each group.
-		group := []string{defaultGroup, ""}[n%2]
-		t.Run(strconv.Itoa(n+1), func(t *testing.T) { failoverKinds[n%len(failoverKinds)].test(t, group) })
+		t.Run(strconv.Itoa(n+1), func(t *testing.T) { failoverKinds[n%len(failoverKinds)].test(t) })
 	}
 }
 
@@ -176,9 +173,9 @@ type failover struct {
 
 var failoverKinds = []failover{{}, {registered: true, late: true}, {registered: true}}
 
-func (f failover) test(t *testing.T, group string) {
+func (f failover) test(t *testing.T) {
 	primary := pgtest.Cluster(t)
-	cases := reissues(group)
+	cases := reissues()
 	if err := migrations.Apply(t.Context(), primary.URL("template1")); err != nil {
 		t.Fatal(err)
 	}
@@ -245,11 +242,9 @@ func waitForRegistration(t *testing.T, pool *pgxpool.Pool, subscribers int) {
 }
 
 // Ids can also be reused on the same server, while the worker keeps its session.
-func TestIDsThatStartAgain(t *testing.T) { inBothGroups(t, testIDsThatStartAgain) }
-
-func testIDsThatStartAgain(t *testing.T, group string) {
+func TestIDsThatStartAgain(t *testing.T) {
 	t.Parallel()
-	for name, r := range reissues(group) {
+	for name, r := range reissues() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)

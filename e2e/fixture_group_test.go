@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 const (
@@ -19,46 +18,15 @@ const (
 func orUnnamed(group string) string { return cmp.Or(group, unnamed) }
 
 // inBothGroups runs a test in a named group and in the unnamed one, which has other locks and
-// stores failures differently. The test gets the group's real name, and calls t.Parallel itself.
+// subscriber names. The test gets the group's real name, and calls t.Parallel itself.
 func inBothGroups(t *testing.T, test func(t *testing.T, group string)) {
 	t.Parallel()
 	t.Run("named", func(t *testing.T) { test(t, defaultGroup) })
 	t.Run("unnamed", func(t *testing.T) { test(t, "") })
 }
 
-// These scenarios take too long to run twice in .ci/run, which has them in a named group.
-func TestLongScenariosInTheUnnamedGroup(t *testing.T) {
-	tier.In(t, tier.Slow, tier.Race)
-	t.Parallel()
-	for name, test := range map[string]func(*testing.T, string){
-		"Complete":                      testComplete,
-		"CompleteCountsOnlyIfCommitted": testCompleteCountsOnlyIfCommitted,
-		"ReceiverAway":                  testReceiverAway,
-		"ReceiverSetUpWrong":            testReceiverSetUpWrong,
-		"ReplicasClaimTogether":         testReplicasClaimTogether,
-		"ReplicasShare":                 testReplicasShare,
-		"SubscribersUnderFire":          testSubscribersUnderFire,
-		"TypedTxBooksOnce":              testTypedTxBooksOnce,
-	} {
-		t.Run(name, func(t *testing.T) { test(t, "") })
-	}
-}
-
-// layout places the subscriber under test in a group, beside a number of other subscribers.
-type layout struct {
-	group  string
-	others int
-}
-
-// layouts has each way in which a worker records progress and failures.
-var layouts = map[string]layout{
-	"named":   {defaultGroup, 1},
-	"unnamed": {"", 1},
-	"lone":    {"", 0},
-}
-
-// These are conditions for [eventually]. published_at alone does not prove a delivery: a named
-// group also sets it for a failed event, and for the events that wait behind it.
+// These are conditions for [eventually]. published_at alone does not prove a delivery: a replay or
+// a resend leaves it set, and an event can wait behind the failure of an earlier one.
 const (
 	isDelivered = `(published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox_owed w
 		WHERE w.aggregate_id = outbox.aggregate_id
@@ -66,9 +34,8 @@ const (
 	isUndelivered = "NOT " + isDelivered
 )
 
-// makeRetriesDue ends the backoff of all retries, in any group.
-const makeRetriesDue = `UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at < 'infinity';
-	UPDATE events.outbox_owed SET next_retry_at = now() WHERE next_retry_at < 'infinity'`
+// makeRetriesDue ends the backoff of all retries.
+const makeRetriesDue = "UPDATE events.outbox_owed SET next_retry_at = now() WHERE next_retry_at < 'infinity'"
 
 // awaitFailures waits until exactly n rows of events.outbox_failures match the condition in where.
 func awaitFailures(t *testing.T, db *pgtest.DB, n int, where string) {

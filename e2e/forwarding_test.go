@@ -388,7 +388,7 @@ func (f *forwarding) testWayBack(worker *running, progress func()) {
 	for _, eventType := range []string{"Unwanted", "Dead", "Retried", "Paid"} {
 		f.publish("failing", eventType, "{}")
 	}
-	eventually(f.t, f.db.Pool, 5, "published_at IS NOT NULL AND id IN (SELECT id FROM events.outbox_failures)")
+	eventually(f.t, f.db.Pool, 5, "published_at IS NULL AND id IN (SELECT id FROM events.outbox_failures)")
 	if err := worker.stop(); err != nil {
 		f.t.Fatal(err)
 	}

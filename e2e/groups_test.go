@@ -83,6 +83,12 @@ func (p *programs) allPublished() {
 	p.rows(0, "published_at IS NULL")
 }
 
+// awaitUnclaimed waits until exactly n events have no subscriber, and so are still unpublished.
+func (p *programs) awaitUnclaimed(n int) {
+	p.t.Helper()
+	p.rows(n, "published_at IS NULL AND id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = '')")
+}
+
 // problems returns the problems of a kind that `outbox status` shows.
 func (p *programs) problems(kind status.ProblemKind) []status.Problem {
 	p.t.Helper()
@@ -127,9 +133,9 @@ func TestGroupThatIsDown(t *testing.T) {
 	p.stop(p.start(outbox.Config{Group: "relay"}, "relay"))
 	p.start(outbox.Config{Group: unnamed}, "billing")
 	p.publish(3000)
-	p.rows(3000, "published_at IS NOT NULL")
+	p.wait(t, "billing", 3000)
 	p.db.Exec(t, "DELETE FROM events.outbox")
-	p.rows(3000, "NOT EXISTS (SELECT FROM events.outbox_mark) AND NOT EXISTS (SELECT FROM events.outbox_owed)")
+	p.rows(3000, "published_at IS NULL AND NOT EXISTS (SELECT FROM events.outbox_owed)")
 	for _, n := range []int{3010, 3020} {
 		relay := p.start(outbox.Config{Group: "relay"}, "relay")
 		p.publish(10)
@@ -170,9 +176,10 @@ func TestGroupsPublishTogether(t *testing.T) {
 	for _, eventType := range []string{"Mail_Sent", "Paid", "MailXSent"} {
 		publish1(t, p.db.Pool, newMessage(eventType))
 	}
-	p.rows(2, "published_at IS NOT NULL AND event_type <> 'Mail_Sent'")
+	p.rows(1, "published_at IS NOT NULL AND event_type = 'Paid'")
+	p.awaitUnclaimed(1)
 	p.stop(billing)
-	p.rows(1, "published_at IS NULL")
+	p.rows(2, "published_at IS NULL")
 	p.rows(1, "event_type = 'MailXSent' AND id = (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = '')")
 	if log := billing.log.String(); strings.Count(log, "no_subscriber") != 1 {
 		t.Errorf("one type has no subscriber:\n%s", log)
@@ -210,8 +217,8 @@ func TestGroupsThatCannotWorkTogether(t *testing.T) {
 	hook := func(context.Context, pgx.Tx, []int64) error { return nil }
 	for says, c := range map[string]struct{ first, second outbox.Config }{
 		"only one group can":       {outbox.Config{Group: "x", OnPublished: hook}, outbox.Config{Group: "y", OnPublished: hook}},
-		"give this one a group":    {outbox.Config{Group: "x", OnPublished: hook}, outbox.Config{Group: unnamed}},
-		"outbox group rename":      {outbox.Config{Group: unnamed}, outbox.Config{Group: "y", OnPublished: hook}},
+		"has OnPublished":          {outbox.Config{Group: "x", OnPublished: hook}, outbox.Config{Group: unnamed, OnPublished: hook}},
+		"the unnamed group audits": {outbox.Config{Group: unnamed, OnPublished: hook}, outbox.Config{Group: "y", OnPublished: hook}},
 		"outbox subscriber rename": {outbox.Config{Group: unnamed}, outbox.Config{Group: "a"}},
 	} {
 		t.Run(says, func(t *testing.T) {
@@ -234,44 +241,23 @@ func TestGroupsThatCannotWorkTogether(t *testing.T) {
 }
 
 func TestLockedEventDelaysOnlyItsStamp(t *testing.T) {
-	inBothGroups(t, testLockedEventDelaysOnlyItsStamp)
-}
-
-func testLockedEventDelaysOnlyItsStamp(t *testing.T, group string) {
 	p := newPrograms(t)
 	p.publish(20)
 	lock := p.db.Connect(t)
 	if _, err := lock.Exec(t.Context(), "BEGIN; SELECT FROM events.outbox WHERE id = 3 FOR UPDATE"); err != nil {
 		t.Fatal(err)
 	}
-	first := p.start(outbox.Config{Group: orUnnamed(group)}, "a", "b")
+	first := p.start(outbox.Config{}, "a", "b")
 	p.rows(19, "published_at IS NOT NULL")
 	p.stop(first)
 	if _, err := lock.Exec(t.Context(), "ROLLBACK"); err != nil {
 		t.Fatal(err)
 	}
 	// The subscriber's mark is set, so it must not receive the event again.
-	lone := p.start(outbox.Config{Group: orUnnamed(group)}, "a")
+	second := p.start(outbox.Config{}, "a")
 	p.rows(20, "published_at IS NOT NULL")
-	p.stop(lone)
+	p.stop(second)
 	p.exactly("a", 20)
-}
-
-// A lone subscriber's handler returns after another program has taken over.
-func TestLateOutcomeTakesNothingFromTheNextProgram(t *testing.T) {
-	p := newPrograms(t)
-	entered := make(chan *outbox.Event, 1)
-	leave := make(chan struct{})
-	stray := startWorker(t, outbox.Config{DatabaseURL: p.db.URL, Group: unnamed}, func(w *outbox.Worker) {
-		w.Subscribe(outbox.AnyType, "stray", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { entered <- e; <-leave; return nil }))
-	})
-	p.publish(1)
-	receive(t, entered)
-	p.db.Exec(t, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('real', '{*}')")
-	close(leave)
-	p.stop(stray)
-	p.start(outbox.Config{Group: unnamed}, "real")
-	p.wait(t, "real", 1)
 }
 
 func TestWorkerRegistersAgain(t *testing.T) {
@@ -281,19 +267,4 @@ func TestWorkerRegistersAgain(t *testing.T) {
 	p.publish(5)
 	p.rows(5, "published_at IS NOT NULL")
 	p.wait(t, "billing", 5)
-}
-
-func TestGroupWarnsOfItsFormerSelf(t *testing.T) {
-	p := newPrograms(t)
-	warns := func() bool {
-		return strings.Contains(p.start(outbox.Config{Group: "billing"}, "ledger").log.String(), "unnamed_group_remains")
-	}
-	former := p.start(outbox.Config{Group: unnamed}, "ledger")
-	if warns() {
-		t.Error("it warns beside an unnamed group that runs")
-	}
-	p.stop(former)
-	if !warns() {
-		t.Error("it does not warn of the stopped one")
-	}
 }

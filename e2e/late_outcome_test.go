@@ -14,7 +14,6 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
-	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/actions"
 )
 
@@ -24,48 +23,46 @@ import (
 func TestLateOutcomeKeepsAnOperatorsRequest(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Pooler)
 	t.Parallel()
-	for _, group := range []string{"", "shop"} {
-		for _, request := range []string{"resend", "replay"} {
-			for _, s := range []stall{
-				{attempt: 1},
-				{attempt: 1, afterCommit: true},
-				{attempt: 1, afterCommit: true, fails: true},
-				{attempt: 2},
-				{attempt: 2, afterCommit: true},
-				{attempt: 2, afterCommit: true, fails: true},
-			} {
-				subscriber := groups.Stored(group, "ledger")
-				t.Run(fmt.Sprintf("%s %s %+v", request, subscriber, s), func(t *testing.T) {
-					t.Parallel()
-					db := pgtest.Database(t)
-					db.Exec(t, "CREATE TABLE effect (event BIGINT)")
-					resume := s.begin(t, db, group)
-					defer resume()
-					drainLedger(t, db, group, nil)
+	const subscriber = defaultGroup + "/ledger"
+	for _, request := range []string{"resend", "replay"} {
+		for _, s := range []stall{
+			{attempt: 1},
+			{attempt: 1, afterCommit: true},
+			{attempt: 1, afterCommit: true, fails: true},
+			{attempt: 2},
+			{attempt: 2, afterCommit: true},
+			{attempt: 2, afterCommit: true, fails: true},
+		} {
+			t.Run(fmt.Sprintf("%s %+v", request, s), func(t *testing.T) {
+				t.Parallel()
+				db := pgtest.Database(t)
+				db.Exec(t, "CREATE TABLE effect (event BIGINT)")
+				resume := s.begin(t, db)
+				defer resume()
+				drainLedger(t, db, defaultGroup, nil)
 
-					var err error
-					if request == "resend" {
-						_, err = actions.Resend(t.Context(), db.Pool, []int64{1}, subscriber, actions.Order{})
-					} else {
-						_, err = actions.Replay(t.Context(), db.Pool, subscriber, actions.ReplayOptions{})
-					}
-					if err != nil {
-						t.Fatal(err)
-					}
-					resume()
+				var err error
+				if request == "resend" {
+					_, err = actions.Resend(t.Context(), db.Pool, []int64{1}, subscriber, actions.Order{})
+				} else {
+					_, err = actions.Replay(t.Context(), db.Pool, subscriber, actions.ReplayOptions{})
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				resume()
 
-					eventually(t, db.Pool, 0, "EXISTS (SELECT FROM events.outbox_owed)")
-					var effects int
-					err = db.Pool.QueryRow(t.Context(), "SELECT count(*) FROM effect").Scan(&effects)
-					most := 2
-					if request == "replay" && !s.afterCommit {
-						most = 3 // A replay also repeats a call that commits before the replay begins.
-					}
-					if err != nil || effects < 2 || effects > most {
-						t.Errorf("the event took effect %d times, want 2 to %d; error %v", effects, most, err)
-					}
-				})
-			}
+				eventually(t, db.Pool, 0, "EXISTS (SELECT FROM events.outbox_owed)")
+				var effects int
+				err = db.Pool.QueryRow(t.Context(), "SELECT count(*) FROM effect").Scan(&effects)
+				most := 2
+				if request == "replay" && !s.afterCommit {
+					most = 3 // A replay also repeats a call that commits before the replay begins.
+				}
+				if err != nil || effects < 2 || effects > most {
+					t.Errorf("the event took effect %d times, want 2 to %d; error %v", effects, most, err)
+				}
+			})
 		}
 	}
 }
@@ -79,7 +76,7 @@ type stall struct {
 
 // begin starts a replica and publishes an event. It returns when the replica has stalled, has lost
 // its sessions, and cannot connect.
-func (s stall) begin(t *testing.T, db *pgtest.DB, group string) (resume func()) {
+func (s stall) begin(t *testing.T, db *pgtest.DB) (resume func()) {
 	stalled := make(chan *outbox.Event, 1)
 	resumed := make(chan struct{})
 	book := outbox.TypedTx(appPool(t, db), func(ctx context.Context, tx pgx.Tx, _ *outbox.Event, _ struct{}) error {
@@ -108,7 +105,7 @@ func (s stall) begin(t *testing.T, db *pgtest.DB, group string) (resume func()) 
 		return book.Handle(ctx, e)
 	}
 	proxy := db.Proxy(t)
-	config := outbox.Config{DatabaseURL: db.Through(t, proxy), Group: orUnnamed(group), Retry: dispatch.Ladder(1)}
+	config := outbox.Config{DatabaseURL: db.Through(t, proxy), Retry: dispatch.Ladder(1)}
 	startWorker(t, config, func(w *outbox.Worker) {
 		w.Subscribe("Placed", "ledger", outbox.HandlerFunc(handle), outbox.Transactional())
 	})

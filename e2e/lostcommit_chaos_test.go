@@ -52,7 +52,7 @@ func loseCommitsUnderLoad(t *testing.T, o outage, random *rand.Rand) {
 	// Until the loss has begun, the handlers stop at a random event, so that work is left.
 	pauseAt := 1 + random.Int64N(backlog/2)
 	losing := make(chan struct{})
-	subscribers := map[string]string{"billing": "single", "ledger": "shared", "": "lone"}
+	subscribers := map[string]string{"billing": "single", "ledger": "shared"}
 	for range 2 {
 		for group, name := range subscribers {
 			pool := poolOf(t, address, 4)
@@ -64,7 +64,7 @@ func loseCommitsUnderLoad(t *testing.T, o outage, random *rand.Rand) {
 			if name == "shared" {
 				h = outbox.TypedTxBatch(pool, book)
 			}
-			cfg := outbox.Config{DatabaseURL: address, Group: orUnnamed(group), PollInterval: time.Second, Retry: outbox.Ladder(time.Millisecond)}
+			cfg := outbox.Config{DatabaseURL: address, Group: group, PollInterval: time.Second, Retry: outbox.Ladder(time.Millisecond)}
 			cfg.Observer.Called = func(c outbox.Call) {
 				if c.Event.ID >= pauseAt {
 					awaitClosed(t, losing)

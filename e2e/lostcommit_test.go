@@ -203,8 +203,7 @@ func newCleanRestart(t *testing.T) outage {
 // heldEvent commits before the outage, and returns after it. With the kind "waiting", that call
 // begins its transaction only after the outage.
 type booking struct {
-	group string
-	kind  string
+	kind string
 
 	worker  *running
 	pool    *pgxpool.Pool // of the survivor
@@ -220,21 +219,15 @@ const (
 	publishPayments = "SELECT events.publish('account', 1, 'Paid', '{}') FROM generate_series(1, $1::int)"
 )
 
-// bookings returns workers by the names of their databases. A lone subscriber differs only in how
-// its outcomes are written, so it needs fewer kinds of handlers.
+// bookings returns workers by the names of their databases.
 func bookings(loses bool) map[string]*booking {
-	named := []string{"pgx", "sql", "shared", "complete", "retry", "resend", "waiting"}
-	lone := []string{"pgx", "retry", "resend"}
+	kinds := []string{"pgx", "sql", "shared", "complete", "retry", "resend", "waiting"}
 	if !loses {
-		named = named[:1]
-		lone = lone[:1]
+		kinds = kinds[:1]
 	}
 	all := make(map[string]*booking)
-	for _, kind := range named {
-		all["named_"+kind] = &booking{group: defaultGroup, kind: kind}
-	}
-	for _, kind := range lone {
-		all["lone_"+kind] = &booking{kind: kind}
+	for _, kind := range kinds {
+		all["booking_"+kind] = &booking{kind: kind}
 	}
 	return all
 }
@@ -251,7 +244,7 @@ func (b *booking) publishFirst(t *testing.T, pool *pgxpool.Pool) {
 	mustExec(t, pool, strings.Replace(publishPayments, "$1", fmt.Sprint(firstPayments), 1)+`;
 		UPDATE events.outbox SET published_at = now();
 		INSERT INTO events.outbox_mark SELECT s.name, 0, bit_or(set_bit(0::bit(1024), e.id::int, 1))
-		FROM events.outbox e, events.outbox_subscriber s WHERE s.group_name <> '' GROUP BY 1;
+		FROM events.outbox e, events.outbox_subscriber s GROUP BY 1;
 		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 		SELECT e.id, s.name, e.aggregate_type, e.aggregate_id, false FROM events.outbox e, events.outbox_subscriber s;
 		NOTIFY `+pgnames.RetryChannel)
@@ -341,7 +334,7 @@ func (b *booking) start(t *testing.T, address string) {
 			return nil
 		})
 	}
-	cfg := outbox.Config{DatabaseURL: address, PollInterval: time.Second, Group: orUnnamed(b.group), Retry: outbox.Ladder(time.Millisecond)}
+	cfg := outbox.Config{DatabaseURL: address, PollInterval: time.Second, Retry: outbox.Ladder(time.Millisecond)}
 	cfg.Observer.Fetched = func(rows int, _ time.Duration) {
 		if rows > 0 && b.survived.Load() {
 			b.fetched.Store(true)

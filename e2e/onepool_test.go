@@ -300,10 +300,6 @@ func (handlerWaits) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndD
 
 func TestFullPool(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
-	inBothGroups(t, testFullPool)
-}
-
-func testFullPool(t *testing.T, group string) {
 	t.Parallel()
 	const full = "the connection pool is full: all its connections (2) are in use"
 
@@ -313,7 +309,7 @@ func testFullPool(t *testing.T, group string) {
 		waits := make(handlerWaits, 1)
 		pool := poolOf(t, db.URL, 2, func(c *pgxpool.Config) { c.ConnConfig.Tracer = waits })
 		deadlines := make(chan time.Time, 2) // before and after the wait for a connection
-		w := startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never, Group: orUnnamed(group)}, func(w *outbox.Worker) {
+		w := startWorker(t, outbox.Config{Pool: pool, HandlerTimeout: never}, func(w *outbox.Worker) {
 			w.Use(func(next outbox.Handler) outbox.Handler {
 				return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
 					deadline, _ := ctx.Deadline()
@@ -378,7 +374,7 @@ func testFullPool(t *testing.T, group string) {
 		}
 		b := newBlocker()
 		defer b.release()
-		cfg := outbox.Config{DatabaseURL: db.URL, HandlerTimeout: never, ShutdownGrace: never, Group: orUnnamed(group)}
+		cfg := outbox.Config{DatabaseURL: db.URL, HandlerTimeout: never, ShutdownGrace: never}
 		w := startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe("Paid", "ledger", outbox.TypedSQLTx(sqlDB, b.onSQL)) })
 		backlog(t, db, "Paid", 10)
 		awaitReason(t, w, full+"; raise SetMaxOpenConns")
@@ -394,7 +390,7 @@ func testFullPool(t *testing.T, group string) {
 		db := pgtest.Database(t)
 		pool := poolOf(t, db.URL, 2)
 		occupy(t, pool)
-		startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 100 * time.Millisecond, Group: orUnnamed(group)}, func(w *outbox.Worker) {
+		startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: 100 * time.Millisecond}, func(w *outbox.Worker) {
 			w.Subscribe("Paid", "ledger", outbox.HandlerFunc(outbox.TypedTx(pool, succeed).Handle), outbox.Transactional())
 			w.Subscribe("Placed", "ledger", outbox.TypedTx(tenantPool{pool}, succeed))
 		})
@@ -407,7 +403,7 @@ func testFullPool(t *testing.T, group string) {
 		t.Parallel()
 		pool := poolOf(t, pgtest.Database(t).URL, 2)
 		occupy(t, pool)
-		w, err := outbox.NewWorker(configure(t, outbox.Config{Pool: pool, ConnectTimeout: 5 * time.Second, Group: orUnnamed(group)}))
+		w, err := outbox.NewWorker(configure(t, outbox.Config{Pool: pool, ConnectTimeout: 5 * time.Second}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -421,7 +417,7 @@ func testFullPool(t *testing.T, group string) {
 		db := pgtest.Database(t)
 		network := db.Proxy(t)
 		pool := poolOf(t, db.Through(t, network), 2)
-		w := startWorker(t, outbox.Config{Pool: pool, Group: orUnnamed(group)}, subscribeByName("test"))
+		w := startWorker(t, outbox.Config{Pool: pool}, subscribeByName("test"))
 		network.Blackhole()
 		defer network.Heal()
 		for range 2 {

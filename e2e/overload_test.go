@@ -75,12 +75,6 @@ func TestStatementsShrinkAfterTimeouts(t *testing.T) {
 		p.db.Exec(p.t, fmt.Sprintf(timeoutAbove, operation, table, rows))
 	}
 	for name, run := range map[string]func(*programs){
-		"marks of a lone subscriber": func(p *programs) {
-			p.publish(events)
-			limit(p, "UPDATE", "outbox", "NEW")
-			p.start(outbox.Config{Group: unnamed}, "a")
-			p.rows(events, "published_at IS NOT NULL")
-		},
 		"published_at of a group": func(p *programs) {
 			p.publish(events)
 			limit(p, "UPDATE", "outbox", "NEW")

@@ -62,11 +62,9 @@ func TestStackOfAPanic(t *testing.T) {
 	}
 }
 
-func TestFreeFailureIsNoAttempt(t *testing.T) { inBothGroups(t, testFreeFailureIsNoAttempt) }
-
-func testFreeFailureIsNoAttempt(t *testing.T, group string) {
+func TestFreeFailureIsNoAttempt(t *testing.T) {
 	p := newPrograms(t)
-	w := p.startFailing(outbox.Config{Group: orUnnamed(group)}, dispatch.PerhapsUnavailable(errors.New("502")))
+	w := p.startFailing(outbox.Config{}, dispatch.PerhapsUnavailable(errors.New("502")))
 	p.emit("Bad")
 	awaitFailures(t, p.db, 1, "retry_count = 1")
 	p.stop(w)

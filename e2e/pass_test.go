@@ -128,14 +128,12 @@ func TestPassAnyUndeliveredEvent(t *testing.T) {
 				s.retry(2, states.Dead)
 				s.expect(2)
 				s.answer(delivery.Delivered)
-				if !strings.Contains(program, "lone") {
-					pgtest.Eventually(t, func() error {
-						if _, ok := s.other.Load(int64(2)); !ok {
-							return errors.New("the other subscriber has not got the event")
-						}
-						return nil
-					})
-				}
+				pgtest.Eventually(t, func() error {
+					if _, ok := s.other.Load(int64(2)); !ok {
+						return errors.New("the other subscriber has not got the event")
+					}
+					return nil
+				})
 			})
 		}
 	}
@@ -144,23 +142,16 @@ func TestPassAnyUndeliveredEvent(t *testing.T) {
 // A transactional handler that commits after its event was passed takes effect once.
 func TestPassBeforeLateSuccess(t *testing.T) {
 	t.Parallel()
-	for _, program := range []string{"lone tx", "named tx"} {
-		t.Run(program, func(t *testing.T) {
-			t.Parallel()
-			s := newPassScene(t, program)
-			s.publish()
-			s.expect(1)
-			s.called(2)
-			s.pass(2)
-			s.results <- nil
-			s.expect(3, 4)
-			s.await(4, states.Published)
-			if program == "named tx" {
-				s.retry(2, states.Dead)
-			}
-			s.await(2, states.Published) // A second call would wait for its result forever.
-		})
-	}
+	s := newPassScene(t, "named tx")
+	s.publish()
+	s.expect(1)
+	s.called(2)
+	s.pass(2)
+	s.results <- nil
+	s.expect(3, 4)
+	s.await(4, states.Published)
+	s.retry(2, states.Dead)
+	s.await(2, states.Published) // A second call would wait for its result forever.
 }
 
 // The events of a running batch that return to the queue are read again.
@@ -178,7 +169,7 @@ func TestPassWithinBatch(t *testing.T) {
 	s.await(2, states.Dead)
 }
 
-var passPrograms = []string{"lone", "unnamed", "named tx", "named pooled"}
+var passPrograms = []string{"unnamed", "named tx", "named pooled"}
 
 // passScene is a worker whose subscriber "mail" gets the result of each call from the test.
 type passScene struct {
@@ -243,12 +234,10 @@ func (s *passScene) start() {
 	}
 	s.worker = startWorker(s.t, cfg, func(w *outbox.Worker) {
 		w.Subscribe("Paid", "mail", handler)
-		if !strings.Contains(s.program, "lone") {
-			w.Subscribe("Paid", "other", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
-				s.other.Store(e.ID, true)
-				return nil
-			}))
-		}
+		w.Subscribe("Paid", "other", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+			s.other.Store(e.ID, true)
+			return nil
+		}))
 	})
 }
 

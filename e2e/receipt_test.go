@@ -16,7 +16,6 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
-	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
 )
@@ -123,9 +122,8 @@ func TestReceiptOfADeadLetter(t *testing.T) {
 			return err
 		}
 	}
-	remove := exec("DELETE FROM events.outbox_owed; DELETE FROM events.outbox WHERE next_retry_at = 'infinity'")
-	retry := exec("UPDATE events.outbox_owed SET next_retry_at = now(); " +
-		"UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at = 'infinity'")
+	remove := exec("DELETE FROM events.outbox_owed")
+	retry := exec("UPDATE events.outbox_owed SET next_retry_at = now()")
 
 	for name, c := range map[string]struct {
 		steps   []step
@@ -138,31 +136,29 @@ func TestReceiptOfADeadLetter(t *testing.T) {
 		"replay and retry":   {[]step{replay, retry}, "{1,2}"},
 		"resend and retry":   {[]step{resend, retry}, "{1,2}"},
 	} {
-		for group, subscriber := range map[string]string{"": "ledger", "shop": "shop/ledger"} {
-			t.Run(name+" for "+subscriber, func(t *testing.T) {
-				t.Parallel()
-				db := pgtest.Database(t)
-				db.Exec(t, "CREATE TABLE effect (event BIGINT)")
-				// Another group has yet to receive the events, which keeps them in the table.
-				drainLedger(t, db, "other", nil)
-				drainLedger(t, db, group, nil)
-				db.Exec(t, "SELECT events.publish('order', 1, 'Placed', '{}') FROM generate_series(1, 2)")
-				drainLedger(t, db, group, outbox.Undeliverable(errors.New("no such mailbox")))
-				for _, step := range c.steps {
-					err := step(t.Context(), db.Pool, subscriber)
-					if err != nil {
-						t.Fatal(err)
-					}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			db.Exec(t, "CREATE TABLE effect (event BIGINT)")
+			// Another group has yet to receive the events, which keeps them in the table.
+			drainLedger(t, db, "other", nil)
+			drainLedger(t, db, "shop", nil)
+			db.Exec(t, "SELECT events.publish('order', 1, 'Placed', '{}') FROM generate_series(1, 2)")
+			drainLedger(t, db, "shop", outbox.Undeliverable(errors.New("no such mailbox")))
+			for _, step := range c.steps {
+				err := step(t.Context(), db.Pool, "shop/ledger")
+				if err != nil {
+					t.Fatal(err)
 				}
-				drainLedger(t, db, group, nil)
+			}
+			drainLedger(t, db, "shop", nil)
 
-				var effects string
-				err := db.Pool.QueryRow(t.Context(), "SELECT array_agg(event ORDER BY event)::text FROM effect").Scan(&effects)
-				if err != nil || effects != c.effects {
-					t.Errorf("the effects are %s, want %s; error %v", effects, c.effects, err)
-				}
-			})
-		}
+			var effects string
+			err := db.Pool.QueryRow(t.Context(), "SELECT array_agg(event ORDER BY event)::text FROM effect").Scan(&effects)
+			if err != nil || effects != c.effects {
+				t.Errorf("the effects are %s, want %s; error %v", effects, c.effects, err)
+			}
+		})
 	}
 }
 
@@ -170,7 +166,7 @@ func TestReceiptOfADeadLetter(t *testing.T) {
 func drainLedger(t *testing.T, db *pgtest.DB, group string, result error) {
 	t.Helper()
 	pool := appPool(t, db)
-	w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}))
+	w, err := outbox.NewWorker(configure(t, outbox.Config{DatabaseURL: db.URL, Group: group}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,10 +195,6 @@ func bookOnce(ctx context.Context, tx pgx.Tx, e *outbox.Event) error {
 // A call that times out behind another transaction's receipt has not run the service's function.
 // The server's timeout comes first if the service has set a shorter one, or if the worker stalls.
 func TestWaitForAnOpenReceiptCostsNoAttempt(t *testing.T) {
-	inBothGroups(t, testWaitForAnOpenReceiptCostsNoAttempt)
-}
-
-func testWaitForAnOpenReceiptCostsNoAttempt(t *testing.T, group string) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handlerTimeout time.Duration
@@ -216,7 +208,7 @@ func testWaitForAnOpenReceiptCostsNoAttempt(t *testing.T, group string) {
 			t.Parallel()
 			db := pgtest.Database(t)
 			backlog(t, db, "Paid", 1)
-			_, err := db.Connect(t).Exec(t.Context(), "BEGIN; SELECT events.outbox_complete(1, '"+groups.Stored(group, "ledger")+"')")
+			_, err := db.Connect(t).Exec(t.Context(), "BEGIN; SELECT events.outbox_complete(1, 'app/ledger')")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -227,7 +219,7 @@ func testWaitForAnOpenReceiptCostsNoAttempt(t *testing.T, group string) {
 				})
 			}
 
-			startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: c.handlerTimeout, Group: orUnnamed(group)}, func(w *outbox.Worker) {
+			startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: c.handlerTimeout}, func(w *outbox.Worker) {
 				w.Subscribe("Paid", "ledger", outbox.TypedTx(pool, succeed))
 			})
 			awaitFailures(t, db, 1, "true")

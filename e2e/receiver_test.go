@@ -99,9 +99,7 @@ func newReceiver(t *testing.T) (*receiver, *sink.Webhook) {
 
 // A misconfigured receiver or route delays events but loses none. They all arrive in order once the
 // configuration is fixed.
-func TestReceiverSetUpWrong(t *testing.T) { testReceiverSetUpWrong(t, defaultGroup) }
-
-func testReceiverSetUpWrong(t *testing.T, group string) {
+func TestReceiverSetUpWrong(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		fault     func(r *receiver)
@@ -140,7 +138,7 @@ func testReceiverSetUpWrong(t *testing.T, group string) {
 			}
 			publishEach(before)
 			// MaxAttempts is high enough never to be reached, however slow the test is.
-			cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000, Group: orUnnamed(group)}
+			cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000}
 			startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "webhook", webhook) })
 			pgtest.Eventually(t, func() error {
 				r.mu.Lock()
@@ -177,14 +175,12 @@ func testReceiverSetUpWrong(t *testing.T, group string) {
 
 // TestRetryEverythingNow does what the runbook says for a receiver that works again:
 // `outbox events retry --all`.
-func TestRetryEverythingNow(t *testing.T) { inBothGroups(t, testRetryEverythingNow) }
-
-func testRetryEverythingNow(t *testing.T, group string) {
+func TestRetryEverythingNow(t *testing.T) {
 	t.Parallel()
 	r, webhook := newReceiver(t)
 	r.set(func(r *receiver) { r.secret = otherSecret })
 	db := pgtest.Database(t)
-	cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(group)}
+	cfg := outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}
 	startWorker(t, cfg, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "webhook", webhook) })
 	const events = 2 // too few failures to open the circuit breaker
 	for range events {

@@ -66,7 +66,7 @@ func TestReleases(t *testing.T) {
 			r := release{t, pgtest.EmptyDatabase(t)}
 			r.restore(dump)
 			r.receiveAgain()
-			r.deliver()
+			t.Run("deliver", func(t *testing.T) { release{t, r.db}.deliver() }) // Its workers stop with it.
 			for _, file := range filesOfReleases(t, name, "*.ndjson*") {
 				r.continueArchive(file)
 			}
@@ -204,6 +204,7 @@ func (r release) deliver() {
 		pgtest.Eventually(r, func() error {
 			return r.none("still waiting", `SELECT id FROM parts WHERE got = 0 AND NOT dead AND name NOT IN (TABLE paused)
 				UNION SELECT id FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity' AND NOT EXISTS (TABLE paused)
+					AND id NOT IN (SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at = 'infinity')
 				UNION SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at < 'infinity' AND subscriber NOT IN (TABLE paused)
 				UNION SELECT 0 FROM events.outbox_scheduled`)
 		})
@@ -250,7 +251,11 @@ func (r release) continueArchive(original string) {
 	file, err := admin.OpenFile(path)
 	r.must(err)
 	r.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at)
-		VALUES ('order', gen_random_uuid(), 'Appended', '{}', now() - interval '1 day')`)
+		VALUES ('order', gen_random_uuid(), 'Appended', '{}', now() - interval '1 day');
+		INSERT INTO events.outbox_mark AS m
+		SELECT s.name, e.id / 1024, set_bit(0::bit(1024), (e.id % 1024)::int, 1)
+		FROM events.outbox e, events.outbox_subscriber s WHERE e.event_type = 'Appended'
+		ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | excluded.bits`)
 	r.exec("DROP TABLE IF EXISTS audit.events") // The archive would keep that event, which has no copy.
 	_, err = admin.Archive(r.Context(), r.db.Pool, admin.ArchiveOptions{Retention: time.Millisecond, Pause: -1, Copy: file.Copy})
 	r.must(err)
@@ -269,7 +274,7 @@ func (r release) continueArchive(original string) {
 		r.Errorf("%s has become:\n%s", original, lines)
 	}
 	first, _, _ := bytes.Cut(lines, []byte("\n"))
-	r.exec("DELETE FROM events.outbox")
+	r.exec("TRUNCATE events.outbox CASCADE")
 	r.exec("INSERT INTO events.outbox SELECT (jsonb_populate_record(NULL::events.outbox, $1)).*", first)
 }
 

@@ -101,12 +101,8 @@ func nextHold(t *testing.T, db *pgtest.DB, last hold) (next hold) {
 
 // pg_repack and index builds wait for the end of a transaction.
 func TestPooledOwnerRenewsItsTransaction(t *testing.T) {
-	inBothGroups(t, testPooledOwnerRenewsItsTransaction)
-}
-
-func testPooledOwnerRenewsItsTransaction(t *testing.T, group string) {
 	t.Parallel()
-	r := startBusyReplicas(t, group)
+	r := startBusyReplicas(t, defaultGroup)
 	// A session that waits for the lock would acquire it if the owner released it even briefly.
 	rival := r.db.Connect(t)
 	rivalEnded := make(chan error, 1)
@@ -146,12 +142,8 @@ func testPooledOwnerRenewsItsTransaction(t *testing.T, group string) {
 
 // The handler may itself be waiting for the pooler, so the pause must not wait for it.
 func TestPooledOwnerLetsThePoolerPause(t *testing.T) {
-	inBothGroups(t, testPooledOwnerLetsThePoolerPause)
-}
-
-func testPooledOwnerLetsThePoolerPause(t *testing.T, group string) {
 	t.Parallel()
-	r := startBusyReplicas(t, group)
+	r := startBusyReplicas(t, defaultGroup)
 	r.pooler.Tell(t, "PAUSE")
 	r.owner.waitForLog("is the pooler paused")
 	r.finish() // the outcome cannot be written yet

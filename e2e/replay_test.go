@@ -15,7 +15,7 @@ import (
 )
 
 // A replay redelivers past events while the worker runs, in order within each aggregate and without
-// affecting other subscribers. It also works for a lone subscriber.
+// affecting other subscribers.
 func TestReplay(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -25,10 +25,7 @@ func TestReplay(t *testing.T) {
 	}{
 		"named":                                 {defaultGroup, false, 1},
 		"named, one of several, in two workers": {defaultGroup, true, 2},
-		"lone":                                  {"", false, 1},
-		"lone, in two workers":                  {"", false, 2},
-		"unnamed, one of several":               {"", true, 1},
-		"unnamed, one of several, in two workers": {"", true, 2},
+		"unnamed":                               {"", false, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

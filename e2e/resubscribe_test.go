@@ -113,7 +113,8 @@ func TestWiderPatternRepeatsNothing(t *testing.T) {
 	standby := p.start(cfg, "mail=Order*")
 	p.publishType("OrderA", 5)
 	p.publishType("OrderB", 5)
-	p.allPublished()
+	p.rows(5, "published_at IS NOT NULL AND event_type = 'OrderA'")
+	p.awaitUnclaimed(5)
 	p.stop(old)
 	p.gotInOrder(standby, "mail", 10)
 }
@@ -154,20 +155,18 @@ func TestStrayProgramHoldsUpOnlyTheArchive(t *testing.T) {
 
 // TestReplicasClaimTogether has two replicas take over at once, while more events wait for their
 // type than one transaction claims.
-func TestReplicasClaimTogether(t *testing.T) { testReplicasClaimTogether(t, defaultGroup) }
-
-func testReplicasClaimTogether(t *testing.T, group string) {
+func TestReplicasClaimTogether(t *testing.T) {
 	p := newPrograms(t)
 	const events = 4000
-	old := p.start(outbox.Config{Group: orUnnamed(group)}, "mail=Placed")
+	old := p.start(outbox.Config{}, "mail=Placed")
 	p.db.Exec(t, insertTyped, "Paid", events, events)
-	p.allPublished()
+	p.awaitUnclaimed(events)
 	// A slow claim lets the second replica arrive during the first page.
 	p.db.Exec(t, `CREATE FUNCTION public.slow() RETURNS trigger LANGUAGE plpgsql AS
 		$$ BEGIN PERFORM pg_sleep(0.4) WHERE EXISTS (SELECT FROM gone WHERE subscriber = ''); RETURN NULL; END $$`)
 	p.db.Exec(t, "CREATE TRIGGER slow AFTER DELETE ON events.outbox_owed REFERENCING OLD TABLE AS gone EXECUTE FUNCTION public.slow()")
-	first := p.start(outbox.Config{Group: orUnnamed(group)}, "mail=Placed", "mail=Paid")
-	second := p.start(outbox.Config{Group: orUnnamed(group)}, "mail=Placed", "mail=Paid")
+	first := p.start(outbox.Config{}, "mail=Placed", "mail=Paid")
+	second := p.start(outbox.Config{}, "mail=Placed", "mail=Paid")
 	p.stop(old)
 	p.db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT aggregate_type, aggregate_id, event_type, payload FROM events.outbox ORDER BY id DESC LIMIT 100`)
@@ -187,11 +186,11 @@ func TestNewSubscriberInheritsNoDeadLetter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPrograms(t)
-			lone := p.startFailing(outbox.Config{Group: unnamed}, outbox.Undeliverable(errors.New("broken")))
+			old := p.startFailing(outbox.Config{Group: unnamed}, outbox.Undeliverable(errors.New("broken")))
 			p.publishType("Bad", 1)
 			p.publishType("Good", 1)
 			p.rows(2, "next_retry_at = 'infinity' OR published_at IS NOT NULL")
-			p.stop(lone)
+			p.stop(old)
 			w := p.start(outbox.Config{Group: orUnnamed(program.group)}, program.new...)
 			// This event has the same aggregate, so a redelivered dead letter would arrive before
 			// it.
@@ -280,8 +279,9 @@ func TestGroupRenameAfterTheDeploy(t *testing.T) {
 
 			w := p.start(cfg, subscribers...)
 			p.wait(t, "mail", 10)
-			p.allPublished()
+			p.rows(10, "published_at IS NOT NULL AND event_type = 'Good'")
 			p.stop(w)
+			p.rows(1, "published_at IS NULL AND event_type = 'Bad'")
 			p.exactly("mail", 10)
 			p.exactly("added", 7)
 			p.rows(1, "id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = '"+groups.Stored(names[1], "mail")+"')")

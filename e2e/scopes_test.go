@@ -60,21 +60,14 @@ func (r *running) untilAway(t *testing.T) {
 	})
 }
 
-// inEachLayout runs a test in each of the [layouts]. start runs a worker whose retry backoff never
-// expires during the test.
-func inEachLayout(t *testing.T, test func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running)) {
-	for name, l := range layouts {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db := pgtest.Database(t)
-			test(t, db, func(h outbox.Handler, options ...outbox.SubscribeOption) *running {
-				return startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: outbox.Ladder(never), MaxBatchSize: 100, Concurrency: 8, Group: orUnnamed(l.group)}, func(w *outbox.Worker) {
-					for range l.others {
-						w.Subscribe(outbox.AnyType, "other", sink.Discard{})
-					}
-					w.Subscribe(outbox.AnyType, "hook", h, options...)
-				})
-			})
+// hookRig returns a database, and a function that starts a worker with the subscriber "hook" beside
+// a healthy one. Its retry backoff never expires during the test.
+func hookRig(t *testing.T) (db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
+	db = pgtest.Database(t)
+	return db, func(h outbox.Handler, options ...outbox.SubscribeOption) *running {
+		return startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: outbox.Ladder(never), MaxBatchSize: 100, Concurrency: 8}, func(w *outbox.Worker) {
+			w.Subscribe(outbox.AnyType, "other", sink.Discard{})
+			w.Subscribe(outbox.AnyType, "hook", h, options...)
 		})
 	}
 }
@@ -84,109 +77,104 @@ func TestRefusedEventsKeepNoOthersOut(t *testing.T) {
 	for _, status := range []int{http.StatusNotFound, http.StatusServiceUnavailable} {
 		t.Run(http.StatusText(status), func(t *testing.T) {
 			t.Parallel()
-			inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
-				const refused = 500 // more than twice the in-memory capacity
-				publishApart(t, db, refused, "Removed")
-				publishApart(t, db, 10, "Paid")
-				var good atomic.Int64
-				start(answering(t, func(eventType string, _ http.Header) int {
-					if eventType == "Removed" {
-						return status
-					}
-					good.Add(1)
-					return http.StatusOK
-				}))
-				reaches(t, &good, 10)
-				if status == http.StatusServiceUnavailable {
-					checkFailures(t, db, 0, "retry_count > 0")
-					return
+			db, start := hookRig(t)
+			const refused = 500 // more than twice the in-memory capacity
+			publishApart(t, db, refused, "Removed")
+			publishApart(t, db, 10, "Paid")
+			var good atomic.Int64
+			start(answering(t, func(eventType string, _ http.Header) int {
+				if eventType == "Removed" {
+					return status
 				}
-				awaitFailures(t, db, refused, "retry_count > 0")
-			})
+				good.Add(1)
+				return http.StatusOK
+			}))
+			reaches(t, &good, 10)
+			if status == http.StatusServiceUnavailable {
+				checkFailures(t, db, 0, "retry_count > 0")
+				return
+			}
+			awaitFailures(t, db, refused, "retry_count > 0")
 		})
 	}
 }
 
 func TestOutagesLeaveTheLadderAlone(t *testing.T) {
 	t.Parallel()
-	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
-		var down atomic.Bool
-		var good, bad atomic.Int64
-		r := start(answering(t, func(eventType string, _ http.Header) int {
-			if eventType == "Bad" {
-				bad.Add(1)
-				return http.StatusInternalServerError
-			}
-			if down.Load() {
-				return http.StatusBadGateway
-			}
-			good.Add(1)
-			return http.StatusOK
-		}))
-		publishApart(t, db, 1, "Bad")
-		awaitFailures(t, db, 1, "retry_count > 0")
-		down.Store(true)
-		// This event's second failure uses an attempt, because the outage is not yet detectable.
-		publishApart(t, db, 1, "Paid")
-		awaitFailures(t, db, 2, "retry_count > 0")
-		publishApart(t, db, 29, "Paid")
-		r.untilAway(t)
-		down.Store(false)
-		reaches(t, &good, 30)
-		if n := bad.Load(); n != 1 {
-			t.Errorf("the bad event was tried %d times", n)
+	db, start := hookRig(t)
+	var down atomic.Bool
+	var good, bad atomic.Int64
+	r := start(answering(t, func(eventType string, _ http.Header) int {
+		if eventType == "Bad" {
+			bad.Add(1)
+			return http.StatusInternalServerError
 		}
-	})
+		if down.Load() {
+			return http.StatusBadGateway
+		}
+		good.Add(1)
+		return http.StatusOK
+	}))
+	publishApart(t, db, 1, "Bad")
+	awaitFailures(t, db, 1, "retry_count > 0")
+	down.Store(true)
+	// This event's second failure uses an attempt, because the outage is not yet detectable.
+	publishApart(t, db, 1, "Paid")
+	awaitFailures(t, db, 2, "retry_count > 0")
+	publishApart(t, db, 29, "Paid")
+	r.untilAway(t)
+	down.Store(false)
+	reaches(t, &good, 30)
+	if n := bad.Load(); n != 1 {
+		t.Errorf("the bad event was tried %d times", n)
+	}
 }
 
 func TestThrottlingUsesNoAttempts(t *testing.T) {
 	t.Parallel()
-	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
-		publishApart(t, db, 10, "Paid")
-		var requests atomic.Int64
-		r := start(answering(t, func(string, http.Header) int {
-			if requests.Add(1) <= 4 {
-				return http.StatusTooManyRequests
-			}
-			return http.StatusOK
-		}))
-		reaches(t, &requests, 14)
-		eventually(t, db.Pool, 10, isDelivered)
-		r.checkNoAttemptUsed(db)
-	})
+	db, start := hookRig(t)
+	publishApart(t, db, 10, "Paid")
+	var requests atomic.Int64
+	r := start(answering(t, func(string, http.Header) int {
+		if requests.Add(1) <= 4 {
+			return http.StatusTooManyRequests
+		}
+		return http.StatusOK
+	}))
+	reaches(t, &requests, 14)
+	eventually(t, db.Pool, 10, isDelivered)
+	r.checkNoAttemptUsed(db)
 }
 
 func TestRetryAfterPausesTheSubscriber(t *testing.T) {
 	t.Parallel()
-	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
-		publishApart(t, db, 50, "Paid")
-		var requests atomic.Int64
-		r := start(answering(t, func(_ string, answer http.Header) int {
-			requests.Add(1)
-			answer.Set("Retry-After", "3600")
-			return http.StatusTooManyRequests
-		}), outbox.WithConcurrency(1))
-		r.untilAway(t)
-		r.stop()
-		if requests.Load() != 1 {
-			t.Errorf("%d requests", requests.Load())
-		}
-	})
+	db, start := hookRig(t)
+	publishApart(t, db, 50, "Paid")
+	var requests atomic.Int64
+	r := start(answering(t, func(_ string, answer http.Header) int {
+		requests.Add(1)
+		answer.Set("Retry-After", "3600")
+		return http.StatusTooManyRequests
+	}), outbox.WithConcurrency(1))
+	r.untilAway(t)
+	r.stop()
+	if requests.Load() != 1 {
+		t.Errorf("%d requests", requests.Load())
+	}
 }
 
 func TestConcurrencyAboveTheWorkers(t *testing.T) {
 	t.Parallel()
-	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
-		publishApart(t, db, 400, "Paid")
-		var calls atomic.Int64
-		start(outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
-			calls.Add(1)
-			<-t.Context().Done()
-			return nil
-		}), outbox.WithConcurrency(300))
-		reaches(t, &calls, 300)
-		if calls.Load() != 300 {
-			t.Errorf("%d calls at once", calls.Load())
-		}
-	})
+	db, start := hookRig(t)
+	publishApart(t, db, 400, "Paid")
+	var calls atomic.Int64
+	start(outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
+		calls.Add(1)
+		<-t.Context().Done()
+		return nil
+	}), outbox.WithConcurrency(300))
+	reaches(t, &calls, 300)
+	if calls.Load() != 300 {
+		t.Errorf("%d calls at once", calls.Load())
+	}
 }

@@ -85,16 +85,14 @@ func waitEqualParts(t *testing.T, workers []*running) {
 	})
 }
 
-func TestReplicasShare(t *testing.T) { testReplicasShare(t, defaultGroup) }
-
-func testReplicasShare(t *testing.T, group string) {
+func TestReplicasShare(t *testing.T) {
 	t.Parallel()
 	t.Run("while they come and go, each event is handled once and each aggregate in order", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		j := newJournal()
 		start := func() *running {
-			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
+			return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
 		}
 		workers := []*running{start(), start(), start()}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -156,7 +154,7 @@ func testReplicasShare(t *testing.T, group string) {
 		db := pgtest.Database(t)
 		j := newJournal()
 		start := func() *running {
-			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
+			return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) })
 		}
 		workers := []*running{start(), start(), start()}
 		for round := range 40 {
@@ -191,7 +189,7 @@ func testReplicasShare(t *testing.T, group string) {
 		j := newJournal()
 		var workers []*running
 		for range 3 {
-			workers = append(workers, startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) }))
+			workers = append(workers, startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", j) }))
 		}
 		waitEqualParts(t, workers)
 		for range 3 {
@@ -211,9 +209,9 @@ func testReplicasShare(t *testing.T, group string) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		j := newJournal()
-		old := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
+		old := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
 		waitPartitions(t, []*running{old}, "[64]")
-		newer := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) {
+		newer := startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
 			w.Subscribe("Placed", "mail", j)
 			w.Subscribe("Placed", "stock", j)
 		})
@@ -238,7 +236,7 @@ func testReplicasShare(t *testing.T, group string) {
 		db := pgtest.Database(t)
 		j := newJournal()
 		start := func(single bool) *running {
-			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
+			return startWorker(t, outbox.Config{DatabaseURL: db.URL, Single: single}, func(w *outbox.Worker) { w.Subscribe("Placed", "mail", j) })
 		}
 		alone := start(true)
 		sharing := start(false)

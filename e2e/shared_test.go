@@ -32,8 +32,7 @@ const (
 // sharedLedger is a subscriber that books a backlog in shared transactions.
 type sharedLedger struct {
 	*pgtest.DB
-	t     *testing.T
-	group string // as in [configure]
+	t *testing.T
 	// after runs when an event has been booked, in its transaction.
 	after func(ctx context.Context, tx ledgerTx, e *outbox.Event) error
 }
@@ -95,7 +94,7 @@ func (l *sharedLedger) open(driver string) *sql.DB {
 }
 
 func (l *sharedLedger) start(h outbox.Handler, middleware ...outbox.Middleware) *running {
-	cfg := outbox.Config{DatabaseURL: l.URL, Group: l.group, Concurrency: 2, HandlerTimeout: never, Retry: outbox.Ladder(never)}
+	cfg := outbox.Config{DatabaseURL: l.URL, Concurrency: 2, HandlerTimeout: never, Retry: outbox.Ladder(never)}
 	return startWorker(l.t, cfg, func(w *outbox.Worker) {
 		w.Use(middleware...)
 		w.Subscribe("Paid", "ledger", h, outbox.Transactional())
@@ -162,9 +161,6 @@ func TestOnlyTheCulpritFails(t *testing.T) {
 			t.Run(name+"/"+driver, func(t *testing.T) {
 				t.Parallel()
 				l := newSharedLedger(t)
-				if driver == "pgx" { // Each failure also meets the unnamed group.
-					l.group = unnamed
-				}
 				var calls atomic.Int32
 				l.after = func(ctx context.Context, tx ledgerTx, e *outbox.Event) error {
 					if e.ID != culprit {

@@ -108,7 +108,7 @@ func TestTrafficOfAStart(t *testing.T) {
 		})
 		reading := meter.Read()
 		t.Logf("a start, until the gate closes:\n%s", reading)
-		polls := reading.Statements["FetchNewOfGroup"].Runs // A timer repeats them meanwhile.
+		polls := reading.Statements["FetchNew"].Runs // A timer repeats them meanwhile.
 		if got := reading.Total().RoundTrips - polls; got > mostTrips {
 			return fmt.Errorf("a start took %d round trips besides its polls, want at most %d", got, mostTrips)
 		}

@@ -19,7 +19,6 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -102,16 +101,12 @@ const insertMany = `INSERT INTO events.outbox (aggregate_type, aggregate_id, eve
 // One subscriber fails every event, and another hangs. The healthy subscriber receives all events,
 // and the other two catch up once they recover.
 func TestSubscribersMakeTheirOwnProgress(t *testing.T) {
-	inBothGroups(t, testSubscribersMakeTheirOwnProgress)
-}
-
-func testSubscribersMakeTheirOwnProgress(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var g got
 	var mended atomic.Bool
 	release := make(chan struct{})
-	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(group)}, func(w *outbox.Worker) {
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
 		w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 		w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 			if !mended.Load() {
@@ -133,7 +128,7 @@ func testSubscribersMakeTheirOwnProgress(t *testing.T, group string) {
 	awaitFailures(t, db, aggregates, "last_error = 'away'")
 	var rows, retries int
 	if err := db.Pool.QueryRow(t.Context(), `SELECT count(*), count(*) FILTER (WHERE retry_count = 1 AND last_error = 'away')
-		FROM events.outbox_owed WHERE subscriber = $1`, groups.Stored(group, "analytics")).Scan(&rows, &retries); err != nil {
+		FROM events.outbox_owed WHERE subscriber = $1`, "app/analytics").Scan(&rows, &retries); err != nil {
 		t.Fatal(err)
 	}
 	if rows != aggregates || retries != aggregates {
@@ -160,9 +155,7 @@ func testSubscribersMakeTheirOwnProgress(t *testing.T, group string) {
 // A temporarily unavailable receiver uses up no attempts, or at most one if the event could have
 // caused the error. All events must arrive as soon as it recovers, without waiting for the retry
 // backoff of an hour.
-func TestReceiverAway(t *testing.T) { testReceiverAway(t, defaultGroup) }
-
-func testReceiverAway(t *testing.T, group string) {
+func TestReceiverAway(t *testing.T) {
 	t.Parallel()
 	sure := outbox.Unavailable(errors.New("away"))
 	perhaps := &net.OpError{Op: "read", Err: errors.New("reset")}
@@ -185,7 +178,7 @@ func testReceiverAway(t *testing.T, group string) {
 			var g got
 			var back atomic.Bool
 			var most atomic.Int64 // the highest attempt number seen
-			w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(group)}, func(w *outbox.Worker) {
+			w := startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
 				w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 					most.Store(max(most.Load(), int64(e.Attempt)))
 					if !back.Load() {
@@ -274,57 +267,46 @@ func TestPollerOfSomebodyElse(t *testing.T) {
 // continue. Once resumed, it receives all events in order.
 func TestPause(t *testing.T) {
 	t.Parallel()
-	for name, l := range layouts {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db := pgtest.Database(t)
-			var g got
-			start := func() *running {
-				return startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(l.group)}, func(w *outbox.Worker) {
-					w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("analytics", e); return nil }))
-					for range l.others {
-						w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
-					}
-				})
-			}
-			publish := func(events int) {
-				t.Helper()
-				before, _ := g.total("receipts")
-				if _, err := db.Pool.Exec(t.Context(), insertMany, events, 5); err != nil {
-					t.Fatal(err)
-				}
-				if l.others > 0 {
-					g.wait(t, "receipts", before+events)
-				}
-			}
-			first := start()
-			publish(100)
-			g.wait(t, "analytics", 100)
-			if _, err := actions.Pause(t.Context(), db.Pool, groups.Stored(l.group, "analytics"), actions.Order{}); err != nil {
-				t.Fatal(err)
-			}
-			first.waitForLog(`"message":"subscriber_paused"`)
-			publish(100)
-			if err := first.stop(); err != nil {
-				t.Fatal(err)
-			}
-			second := start()
-			publish(2000)
-			if l.others > 0 {
-				g.wait(t, "receipts", 2200)
-			}
-			if n, _ := g.total("analytics"); n != 100 {
-				t.Errorf("it got %d events while it was paused", n-100)
-			}
-			if err := actions.Resume(t.Context(), db.Pool, groups.Stored(l.group, "analytics"), actions.Order{}); err != nil {
-				t.Fatal(err)
-			}
-			g.wait(t, "analytics", 2200)
-			eventually(t, db.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
-			if g.again > 0 || strings.Contains(second.log.String(), "events_rescued") {
-				t.Errorf("%d events came again; log:\n%s", g.again, second.log)
-			}
+	db := pgtest.Database(t)
+	var g got
+	start := func() *running {
+		return startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) {
+			w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("analytics", e); return nil }))
+			w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
 		})
+	}
+	publish := func(events int) {
+		t.Helper()
+		before, _ := g.total("receipts")
+		if _, err := db.Pool.Exec(t.Context(), insertMany, events, 5); err != nil {
+			t.Fatal(err)
+		}
+		g.wait(t, "receipts", before+events)
+	}
+	first := start()
+	publish(100)
+	g.wait(t, "analytics", 100)
+	if _, err := actions.Pause(t.Context(), db.Pool, "app/analytics", actions.Order{}); err != nil {
+		t.Fatal(err)
+	}
+	first.waitForLog(`"message":"subscriber_paused"`)
+	publish(100)
+	if err := first.stop(); err != nil {
+		t.Fatal(err)
+	}
+	second := start()
+	publish(2000)
+	g.wait(t, "receipts", 2200)
+	if n, _ := g.total("analytics"); n != 100 {
+		t.Errorf("it got %d events while it was paused", n-100)
+	}
+	if err := actions.Resume(t.Context(), db.Pool, "app/analytics", actions.Order{}); err != nil {
+		t.Fatal(err)
+	}
+	g.wait(t, "analytics", 2200)
+	eventually(t, db.Pool, 0, "published_at IS NULL OR EXISTS (SELECT FROM events.outbox_owed)")
+	if g.again > 0 || strings.Contains(second.log.String(), "events_rescued") {
+		t.Errorf("%d events came again; log:\n%s", g.again, second.log)
 	}
 	unknown, ok := errors.AsType[*inspect.UnknownSubscriberError](actions.Resume(t.Context(), pgtest.Database(t).Pool, "analytics", actions.Order{}))
 	if !ok || len(unknown.Known) > 0 {
@@ -334,73 +316,63 @@ func TestPause(t *testing.T) {
 
 func TestResumeMakesAllRetriesDue(t *testing.T) {
 	t.Parallel()
-	inEachLayout(t, func(t *testing.T, db *pgtest.DB, start func(outbox.Handler, ...outbox.SubscribeOption) *running) {
-		const events = 250 // more than two pages
-		publishApart(t, db, events, "Paid")
-		var calls atomic.Int64
-		r := start(outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
-			n := calls.Add(1)
-			if n <= events {
-				return outbox.RetryAfter(time.Hour, errors.New("not yet"))
-			}
-			return nil
-		}))
-		awaitFailures(t, db, events, "NOT dead")
-		_, err := actions.Pause(t.Context(), db.Pool, groups.Stored(r.group, "hook"), actions.Order{})
-		if err != nil {
-			t.Fatal(err)
+	db, start := hookRig(t)
+	const events = 250 // more than two pages
+	publishApart(t, db, events, "Paid")
+	var calls atomic.Int64
+	r := start(outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
+		n := calls.Add(1)
+		if n <= events {
+			return outbox.RetryAfter(time.Hour, errors.New("not yet"))
 		}
-		r.waitForLog("subscriber_paused")
-		err = actions.Resume(t.Context(), db.Pool, groups.Stored(r.group, "hook"), actions.Order{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		reaches(t, &calls, 2*events)
-	})
+		return nil
+	}))
+	awaitFailures(t, db, events, "NOT dead")
+	_, err := actions.Pause(t.Context(), db.Pool, "app/hook", actions.Order{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.waitForLog("subscriber_paused")
+	err = actions.Resume(t.Context(), db.Pool, "app/hook", actions.Order{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	reaches(t, &calls, 2*events)
 }
 
 // Events that always fail do not block other events, however many of them there are.
 func TestEventsThatAlwaysFail(t *testing.T) {
 	t.Parallel()
-	for name, l := range layouts {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db := pgtest.Database(t)
-			var g got
-			startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never), Group: orUnnamed(l.group)}, func(w *outbox.Worker) {
-				w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
-					if string(e.Data) == "0" {
-						return errors.New("cannot handle this")
-					}
-					g.take("analytics", e)
-					return nil
-				}))
-				for range l.others {
-					w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
-				}
-			})
-			const insert = `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
-				SELECT 'thing', gen_random_uuid(), 'Happened', jsonb_build_object('version', 1, 'data', $2::int) FROM generate_series(1, $1::int)`
-			for data, n := range []int{4000, 100} {
-				if _, err := db.Pool.Exec(t.Context(), insert, n, data); err != nil {
-					t.Fatal(err)
-				}
+	db := pgtest.Database(t)
+	var g got
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(never)}, func(w *outbox.Worker) {
+		w.Subscribe("Happened", "analytics", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
+			if string(e.Data) == "0" {
+				return errors.New("cannot handle this")
 			}
-			g.wait(t, "analytics", 100)
-		})
+			g.take("analytics", e)
+			return nil
+		}))
+		w.Subscribe("Happened", "receipts", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { g.take("receipts", e); return nil }))
+	})
+	const insert = `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
+				SELECT 'thing', gen_random_uuid(), 'Happened', jsonb_build_object('version', 1, 'data', $2::int) FROM generate_series(1, $1::int)`
+	for data, n := range []int{4000, 100} {
+		if _, err := db.Pool.Exec(t.Context(), insert, n, data); err != nil {
+			t.Fatal(err)
+		}
 	}
+	g.wait(t, "analytics", 100)
 }
 
 // An event commits after a later event of its aggregate was delivered, and then fails. The later
 // event is not redelivered. Only above READ COMMITTED does such an event keep its id.
-func TestLateCommitRepeatsNothing(t *testing.T) { inBothGroups(t, testLateCommitRepeatsNothing) }
-
-func testLateCommitRepeatsNothing(t *testing.T, group string) {
+func TestLateCommitRepeatsNothing(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	var g got
 	var failed atomic.Bool
-	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(10 * time.Millisecond), Group: orUnnamed(group)}, func(w *outbox.Worker) {
+	startWorker(t, outbox.Config{DatabaseURL: db.URL, Retry: dispatch.Ladder(10 * time.Millisecond)}, func(w *outbox.Worker) {
 		w.Subscribe("Happened", "ledger", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
 			if e.ID == 1 && !failed.Swap(true) {
 				return errors.New("not now")
@@ -436,9 +408,7 @@ func testLateCommitRepeatsNothing(t *testing.T, group string) {
 // Two workers run subscribers that fail, stall and give up, while sessions are terminated and
 // workers replaced. Every subscriber must receive every event, with first deliveries in order. The
 // audit must contain each event once.
-func TestSubscribersUnderFire(t *testing.T) { testSubscribersUnderFire(t, defaultGroup) }
-
-func testSubscribersUnderFire(t *testing.T, group string) {
+func TestSubscribersUnderFire(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	ctx := t.Context()
@@ -450,7 +420,6 @@ func testSubscribersUnderFire(t *testing.T, group string) {
 	cfg := configure(t, outbox.Config{
 		DatabaseURL: db.URL, Retry: dispatch.Ladder(20 * time.Millisecond), MaxAttempts: 1_000_000, Audit: true,
 		ShutdownGrace: 30 * time.Millisecond,
-		Group:         orUnnamed(group),
 	})
 	work := func(ctx context.Context) error {
 		w, err := outbox.NewWorker(cfg)

@@ -43,12 +43,6 @@ func swap(t *testing.T, db *pgtest.DB) {
 // worker on it, and repairs it. Each event arrives once, in order.
 func TestSwappedTable(t *testing.T) {
 	t.Parallel()
-	t.Run("with published_at", func(t *testing.T) { swapUnderWorkers(t, "") })
-	t.Run("with bits", func(t *testing.T) { swapUnderWorkers(t, "billing") })
-}
-
-func swapUnderWorkers(t *testing.T, group string) {
-	t.Parallel()
 	db := pgtest.Database(t)
 	var mu sync.Mutex
 	delivered := map[uuid.UUID][]int64{}
@@ -60,7 +54,7 @@ func swapUnderWorkers(t *testing.T, group string) {
 			return nil
 		}))
 	}
-	cfg := outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group), PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
+	cfg := outbox.Config{DatabaseURL: db.URL, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
 	owner := startWorker(t, cfg, collect)
 	startWorker(t, cfg, collect)
 
@@ -127,14 +121,10 @@ func swapUnderWorkers(t *testing.T, group string) {
 
 // TestSwappedTableWithoutItsSequence drops the old table, and the sequence with it.
 func TestSwappedTableWithoutItsSequence(t *testing.T) {
-	inBothGroups(t, testSwappedTableWithoutItsSequence)
-}
-
-func testSwappedTableWithoutItsSequence(t *testing.T, group string) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	events, handler := collect()
-	cfg := outbox.Config{DatabaseURL: db.URL, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond, Group: orUnnamed(group)}
+	cfg := outbox.Config{DatabaseURL: db.URL, PollInterval: 100 * time.Millisecond, DegradedPollInterval: 50 * time.Millisecond}
 	subscribe := func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "test", handler) }
 	first := startWorker(t, cfg, subscribe)
 	receiveNew := func() {
@@ -163,13 +153,10 @@ func testSwappedTableWithoutItsSequence(t *testing.T, group string) {
 		t.Errorf("delivered %d, want 1000", e.ID)
 	}
 	eventually(t, db.Pool, 0, isUndelivered)
-	if group == "" {
-		startWorker(t, cfg, subscribe)
-	} else { // The DROP has removed the proof that the group's marks belong to these events.
-		err := newDrainer(t, cfg, map[string]outbox.HandlerFunc{"test": takeEvent}).DryRun(t.Context())
-		if !errors.Is(err, outbox.ErrNotMigrated) {
-			t.Errorf("a start before the repair returned %v, want ErrNotMigrated", err)
-		}
+	// The DROP has removed the proof that the group's marks belong to these events.
+	err := newDrainer(t, cfg, map[string]outbox.HandlerFunc{"test": takeEvent}).DryRun(t.Context())
+	if !errors.Is(err, outbox.ErrNotMigrated) {
+		t.Errorf("a start before the repair returned %v, want ErrNotMigrated", err)
 	}
 	if err := migrations.Apply(t.Context(), db.URL); err != nil {
 		t.Fatal(err)

@@ -243,11 +243,6 @@ func withOnlyAPooler(h *hosted) {
 	h.cfg.DatabaseURL = h.metered(h.db.PgBouncer(h.t).URL)
 }
 
-func withLoneSubscriber(h *hosted) {
-	h.cfg.Group = unnamed
-	h.subscribers = 1
-}
-
 func startIdle(h *hosted) {
 	h.start()
 	h.publish(1, 1, 1)
@@ -410,6 +405,7 @@ func TestStatementBudgetInBytes(t *testing.T) {
 
 	run("idle/one replica", 0.5, startIdle)
 	run("idle/one subscriber", 0.5, func(h *hosted) { h.subscribers = 1 }, startIdle)
+	run("idle/no group", 0.5, func(h *hosted) { h.cfg.Group = unnamed }, startIdle)
 	run("idle/200 subscribers", 0.5, func(h *hosted) { h.subscribers = 200 }, startIdle)
 	run("idle/two addresses", 0.8, withTwoAddresses, startIdle)
 	run("idle/metrics", 1, withMetrics, startIdle)
@@ -434,7 +430,6 @@ func TestStatementBudgetInBytes(t *testing.T) {
 		run("one replica/"+name, budget+extra, withMetrics, reach)
 		run("audit/"+name, budget+extra, withMetrics, withAudit, reach)
 		run("audit and later events/"+name, budget+extra, withMetrics, withAudit, reach, deliverLater)
-		run("lone subscriber/"+name, budget+extra, withMetrics, withLoneSubscriber, reach)
 		run("two replicas/"+name, budget+2*extra+peer, withMetrics, withTwoReplicas, reach)
 		if name == "standby" {
 			extra = peer // Behind a pooler, each try for the lock is a transaction.

@@ -56,9 +56,8 @@ func TestChangesWithoutNotifications(t *testing.T) {
 	withoutPooler(t, ownPooler)
 	t.Parallel()
 	for name, deploy := range map[string]func(*hosted){
-		"two addresses":   withTwoAddresses,
-		"pooled":          withOnlyAPooler,
-		"lone subscriber": withLoneSubscriber,
+		"two addresses": withTwoAddresses,
+		"pooled":        withOnlyAPooler,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -111,9 +110,7 @@ func testChangesWithoutNotifications(t *testing.T, h *hosted) {
 	receive(t, events)
 	awaitRows(t, h.db.Pool, "events.outbox_failures", 1, "true")
 	fails.Store(false)
-	// The sweep can find a retry in events.outbox before the scan does.
-	h.notices("a due retry", exec(`UPDATE events.outbox_owed SET next_retry_at = now();
-		UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at IS NOT NULL`), h.ran("FetchDue", "ReloadLanes"))
+	h.notices("a due retry", exec(makeRetriesDue), h.ran("ReloadLanes"))
 	receive(t, events)
 
 	h.notices("a pause", func() {

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -19,18 +18,17 @@ func TestPayloadThatCannotBeFetched(t *testing.T) {
 	t.Parallel()
 	const owed = `UPDATE events.outbox SET published_at = now();
 		INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-		SELECT min(id), '%s', aggregate_type, aggregate_id, true FROM events.outbox GROUP BY 3, 4`
+		SELECT min(id), 'app/a', aggregate_type, aggregate_id, true FROM events.outbox GROUP BY 3, 4`
+	const retry = `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at)
+		SELECT id, 'app/a', aggregate_type, aggregate_id, false, 1, now() FROM events.outbox WHERE event_type = 'Odd'`
 	for name, tt := range map[string]struct {
-		group       string
 		subscribers []string
 		sql         string
 	}{
-		"new":         {unnamed, []string{"a"}, ""},
-		"for several": {unnamed, []string{"a", "b"}, ""},
-		"in retry":    {unnamed, []string{"a"}, "UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE event_type = 'Odd'"},
-		"owed":        {unnamed, []string{"a"}, fmt.Sprintf(owed, "a")},
-		"named, new":  {defaultGroup, []string{"a", "b"}, ""},
-		"named, owed": {defaultGroup, []string{"a"}, fmt.Sprintf(owed, "app/a")},
+		"new":         {[]string{"a"}, ""},
+		"for several": {[]string{"a", "b"}, ""},
+		"owed":        {[]string{"a"}, owed},
+		"in retry":    {[]string{"a"}, retry},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -38,7 +36,7 @@ func TestPayloadThatCannotBeFetched(t *testing.T) {
 			db.Exec(t, `SELECT CASE WHEN n IN (1, 4) THEN events.publish('order', n % 2, 'Odd', `+pgtest.Unsendable+`)
 				ELSE events.publish('order', n % 2, 'Plain', '"x"') END FROM generate_series(1, 6) n;`+tt.sql)
 			events, handler := collect()
-			startWorker(t, outbox.Config{Pool: appPool(t, db), Group: tt.group}, func(w *outbox.Worker) {
+			startWorker(t, outbox.Config{Pool: appPool(t, db)}, func(w *outbox.Worker) {
 				for _, name := range tt.subscribers {
 					w.Subscribe(outbox.AnyType, name, handler)
 				}
@@ -63,14 +61,12 @@ func encoded(t *testing.T, encoding string) *pgtest.DB {
 }
 
 // SQL_ASCII stores any bytes, also in the names that every fetch reads.
-func TestBytesThatAreNoText(t *testing.T) { inBothGroups(t, testBytesThatAreNoText) }
-
-func testBytesThatAreNoText(t *testing.T, group string) {
+func TestBytesThatAreNoText(t *testing.T) {
 	t.Parallel()
 	db := encoded(t, "SQL_ASCII")
 	db.Exec(t, `SELECT events.publish('order', 1, chr(252), to_jsonb(chr(252))), events.publish('order', 1, 'Plain', '"Müller"')`)
 	events, handler := collect()
-	startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "a", handler) })
+	startWorker(t, outbox.Config{DatabaseURL: db.URL}, func(w *outbox.Worker) { w.Subscribe(outbox.AnyType, "a", handler) })
 	if e := receive(t, events); string(e.Data) != `"Müller"` {
 		t.Errorf("delivered %q", e.Data)
 	}

@@ -34,7 +34,7 @@ func TestRandomWithdrawals(t *testing.T) {
 	t.Parallel()
 	const events = 800 // enough mistakes for more than one of an action's transactions
 	for seed := range *withdrawSeeds {
-		program := []string{"lone", "unnamed", "named", "named pooled"}[seed%4]
+		program := []string{"unnamed", "named", "named pooled"}[seed%3]
 		t.Run(fmt.Sprint(seed, " ", program), func(t *testing.T) {
 			t.Parallel()
 			s := newWithdrawScene(t, program, seed)
@@ -129,9 +129,7 @@ func newWithdrawScene(t *testing.T, program string, seed uint64) *withdrawScene 
 	s.start = func() {
 		s.worker = startWorker(t, cfg, func(w *outbox.Worker) {
 			w.Subscribe("*", "mail", s)
-			if program != "lone" {
-				w.Subscribe("*", "other", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
-			}
+			w.Subscribe("*", "other", outbox.HandlerFunc(func(context.Context, *outbox.Event) error { return nil }))
 		})
 	}
 	s.start()

@@ -417,7 +417,7 @@ func TestRelayBesideAGroupThatHandles(t *testing.T) {
 		t.Fatal(err)
 	}
 	pgtest.Eventually(t, func() error {
-		return db.Pool.QueryRow(t.Context(), "SELECT FROM events.outbox HAVING count(*) = count(published_at)").Scan()
+		return db.Pool.QueryRow(t.Context(), "SELECT FROM events.outbox_owed HAVING count(*) = 2 AND 2 = (SELECT count(published_at) FROM events.outbox)").Scan()
 	})
 	dead := value[string](t, db.Pool, "SELECT string_agg(subscriber || ' ' || outbox_id, ', ' ORDER BY subscriber) FROM events.outbox_owed")
 	if dead != "a/webhook 3, b/webhook 3" {

@@ -140,8 +140,8 @@ func TestMetrics(t *testing.T) {
 		`outbox_deliveries_total{event_type="Unknown",result="no_handler",subscriber=""}`:       1,
 		`outbox_handler_duration_seconds{event_type="Placed",subscriber="shipping"}`:            8,
 		`outbox_event_age_at_delivery_seconds{event_type="Placed",subscriber="shipping"}`:       8,
-		// The published count includes the event without a subscriber.
-		`outbox_settled_events_total{outcome="published"}`: 5,
+		// The event without a subscriber is a dead letter, and is not published.
+		`outbox_settled_events_total{outcome="published"}`: 4,
 		`outbox_settled_events_total{outcome="retry"}`:     2,
 		`outbox_settled_events_total{outcome="dead"}`:      3,
 		"outbox_pending_events":                            0,

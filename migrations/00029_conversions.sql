@@ -22,8 +22,8 @@ $$;
 -- those gets its bit, and a permanent failure becomes an owed row. The event's row keeps the
 -- failure for the other subscribers, whose names are not stored.
 --
--- The subscribers are registered as missing. If they were active, a takeover would give the row's
--- failure to them alone, and take the others for newcomers.
+-- The subscribers are registered as missing row readers. If they were active, a takeover would give
+-- the row's failure to them alone, and take the others for newcomers.
 -- +goose StatementBegin
 DO $$
 BEGIN
@@ -55,8 +55,8 @@ BEGIN
         WHERE NOT EXISTS (SELECT FROM events.outbox_bit(d.subscriber, f.id))
     ),
     registered AS (
-        INSERT INTO events.outbox_subscriber (name, since, missing_since)
-        SELECT DISTINCT d.subscriber, now(), now() FROM delivery d
+        INSERT INTO events.outbox_subscriber (name, missing_since)
+        SELECT DISTINCT d.subscriber, now() FROM delivery d
         ON CONFLICT (name) DO NOTHING
     ),
     marked AS (
@@ -212,34 +212,31 @@ BEGIN
     IF current_setting('outbox.erasing', true) = 'on' THEN
         RETURN OLD;
     END IF;
-    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s
-                   WHERE (s.since < 'infinity' OR s.group_name <> ''))
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.since < 'infinity')
        AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
     THEN
         RETURN OLD;
     END IF;
     IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
        OR EXISTS (SELECT FROM events.outbox_subscriber s
-           WHERE (s.since < 'infinity' OR s.group_name <> '')
+           WHERE s.since < 'infinity'
              AND OLD.event_type LIKE ANY (s.patterns)
              AND COALESCE(OLD.published_at, 'infinity') >= s.since
              AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
                            WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
-       OR EXISTS (SELECT
-           FROM ((SELECT o.subscriber FROM events.outbox_owed o
-                  WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
-                 UNION ALL
-                 (SELECT o.subscriber FROM events.outbox_owed o
-                  WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
-                    AND o.aggregate_id = OLD.aggregate_id
-                    AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
-                  ORDER BY o.aggregate_type OFFSET 0)) w
-           WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
-              OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s
-                                           WHERE s.group_name <> '')))
+       OR EXISTS (SELECT FROM events.outbox_owed o
+           WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
+       OR EXISTS (SELECT FROM events.outbox_owed o
+           WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
+             AND o.aggregate_id = OLD.aggregate_id
+             AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+           ORDER BY o.aggregate_type OFFSET 0)
+       OR OLD.published_at IS NULL AND EXISTS (SELECT FROM events.outbox_group g WHERE g.stamps)
+           AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s)
     THEN
         IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity'
            AND TG_RELID = to_regclass('events.outbox')
+           AND EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.since = 'infinity')
         THEN
             UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL
             WHERE e.ctid = OLD.ctid;
@@ -302,7 +299,663 @@ END
 $$;
 -- +goose StatementEnd
 
--- 5. The order of commits, and the keys of scheduled events. db/schema explains these objects.
+-- 5. An event with a failure stays unpublished, and its retry columns show that failure.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_mirror(first_id BIGINT, last_id BIGINT) RETURNS VOID
+LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    UPDATE events.outbox e
+    SET retry_count = m.retry_count, last_error = m.last_error, next_retry_at = m.next_retry_at
+    FROM (SELECT o.ctid AS place, GREATEST(o.retry_count, worst.retry_count) AS retry_count,
+                 COALESCE(worst.last_error, o.last_error) AS last_error, worst.next_retry_at
+          FROM events.outbox o
+          LEFT JOIN LATERAL (
+              SELECT CASE WHEN isfinite(w.next_retry_at) THEN LEAST(w.retry_count, 9)
+                          ELSE GREATEST(w.retry_count, 10) END AS retry_count,
+                     w.last_error, w.next_retry_at
+              FROM events.outbox_owed w
+              WHERE w.outbox_id = o.id
+                AND (w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at))
+              ORDER BY isfinite(w.next_retry_at), w.retry_count DESC, w.next_retry_at, w.subscriber
+              LIMIT 1) worst ON true
+          WHERE o.published_at IS NULL AND o.id BETWEEN first_id AND last_id OFFSET 0) m
+    WHERE e.ctid = m.place AND (e.retry_count, e.last_error, e.next_retry_at)
+        IS DISTINCT FROM (m.retry_count, m.last_error, m.next_retry_at);
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_follow_failure() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_bitmapscan = off SET enable_seqscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    event_id BIGINT;
+BEGIN
+    IF TG_RELID = to_regclass('events.outbox_owed') THEN
+        SELECT e.id INTO event_id FROM events.outbox e
+        WHERE e.id = COALESCE(NEW.outbox_id, OLD.outbox_id)
+          AND COALESCE(e.published_at, 'infinity') = 'infinity'
+          AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s)
+        FOR NO KEY UPDATE OF e;
+        IF FOUND THEN
+            PERFORM events.outbox_mirror(event_id, event_id);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION events.outbox_follow_failure() FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_hand_over_columns() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    mirrored BOOLEAN;
+    mirrors BOOLEAN;
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN COALESCE(NEW, OLD);
+    END IF;
+    IF TG_OP = 'INSERT' AND EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = NEW.name)
+    THEN
+        RETURN NEW; -- it is a conflict, and changes nothing
+    END IF;
+    IF TG_OP = 'DELETE' AND OLD.name = 'own-poller' AND OLD.types IS NULL THEN
+        UPDATE events.outbox SET next_retry_at = 'infinity'
+        WHERE published_at IS NULL AND retry_count >= 10
+          AND next_retry_at IS DISTINCT FROM 'infinity';
+        UPDATE events.outbox_meta SET adopted_up_to = (SELECT max(e.id) FROM events.outbox e)
+        WHERE singleton;
+    END IF;
+    SELECT (max(s.since) < 'infinity') IS TRUE,
+           (GREATEST(max(s.since) FILTER (WHERE s.name IS DISTINCT FROM OLD.name), NEW.since)
+            < 'infinity') IS TRUE
+    INTO mirrored, mirrors FROM events.outbox_subscriber s;
+    IF mirrored = mirrors THEN
+        RETURN COALESCE(NEW, OLD);
+    END IF;
+
+    LOCK TABLE events.outbox_owed IN SHARE MODE; -- no failure is written under the former rule
+    IF mirrored THEN
+        DELETE FROM events.outbox_group g WHERE g.name = '' AND NEW.types IS NOT NULL;
+        WITH adopted AS (DELETE FROM events.outbox_owed w WHERE w.subscriber = 'own-poller'
+                         RETURNING w.outbox_id)
+        UPDATE events.outbox e SET next_retry_at = NULL
+        WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
+          AND e.id NOT IN (SELECT a.outbox_id FROM adopted a);
+        RETURN COALESCE(NEW, OLD);
+    END IF;
+    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                                    retry_count, last_error, next_retry_at)
+    SELECT e.id,
+           CASE WHEN e.last_error LIKE 'no subscriber for event %' THEN '' ELSE 'own-poller' END,
+           e.aggregate_type, e.aggregate_id, false, COALESCE(e.retry_count, 0), e.last_error,
+           'infinity'
+    FROM events.outbox e
+    WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity'
+      AND CASE TG_OP
+          WHEN 'DELETE' THEN e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)
+              OR EXISTS (SELECT FROM events.outbox_subscriber s WHERE e.id <@ s.withheld)
+          ELSE NOT EXISTS (
+              SELECT FROM events.outbox_owed w
+              WHERE w.outbox_id = e.id AND w.subscriber NOT IN (
+                  SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')
+              OFFSET 0) END
+    ON CONFLICT DO NOTHING;
+    PERFORM events.outbox_mirror(min(f.id), max(f.id))
+    FROM (SELECT w.outbox_id FROM events.outbox_owed w
+          UNION ALL
+          SELECT e.id FROM events.outbox e
+          WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL) f (id)
+    HAVING count(*) > 0;
+    RETURN COALESCE(NEW, OLD);
+END
+$$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION events.outbox_hand_over_columns() FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    plain RECORD;
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_owed') THEN
+        RETURN NEW;
+    END IF;
+    IF NEW.subscriber = '' THEN
+        RETURN CASE WHEN NOT EXISTS (
+            SELECT FROM (SELECT o.event_type FROM events.outbox o
+                         WHERE o.id = ANY (ARRAY[NEW.outbox_id]) ORDER BY o.id OFFSET 0) e,
+                        events.outbox_subscriber s
+            WHERE (s.since < 'infinity'
+                   OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))
+              AND e.event_type LIKE ANY (s.patterns))
+        THEN NEW END;
+    END IF;
+    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain
+    FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber
+      AND NOT w.onward
+    ORDER BY w.outbox_id FOR UPDATE;
+    IF FOUND THEN
+        DELETE FROM events.outbox_owed w WHERE w.ctid = plain.place;
+    END IF;
+    IF plain.next_retry_at < 'infinity' THEN
+        NEW.retry_count := plain.retry_count;
+        NEW.last_error := plain.last_error;
+        NEW.next_retry_at := plain.next_retry_at;
+    END IF;
+    RETURN NEW;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_settle(
+    first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
+    mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[],
+    delays_us BIGINT[], errors TEXT[]
+) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
+LANGUAGE plpgsql
+SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    r RECORD;
+    owed TID[];
+BEGIN
+    IF cardinality(owed_ids) > 0 THEN -- a failure, or the end of one, changes the mirror
+        PERFORM FROM events.outbox e
+        WHERE e.id = ANY
+            (ARRAY(SELECT o.id
+                   FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                   WHERE o.old_count >= 0 OR o.delay_us > -2))
+          AND (COALESCE(e.published_at, 'infinity') = 'infinity'
+               OR e.id = ANY (ARRAY(SELECT o.id FROM unnest(owed_ids, delays_us) o (id, delay_us)
+                                    WHERE o.delay_us > -2)))
+        ORDER BY e.id FOR NO KEY UPDATE;
+    END IF;
+
+    IF server <> pg_postmaster_start_time() OR identities <> (
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity'))
+                                   || uuid_send(e.aggregate_id), ''), '')
+        FROM unnest(first_ids, last_ids) s (first_id, last_id),
+             LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
+                      WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
+    THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM (SELECT true FROM events.outbox_owed w
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                 ORDER BY w.outbox_id FOR UPDATE)
+        FROM unnest(owed_ids, subscribers) o (id, name);
+    -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+        INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+        SELECT b.name, b.block, 0::bit(1024)
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block)
+        JOIN events.outbox_subscriber s ON s.name = b.name
+        ORDER BY 1, 2
+        ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+        owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                              ORDER BY w.outbox_id FOR UPDATE)
+                      FROM unnest(owed_ids, subscribers) o (id, name));
+
+        FOR r IN
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
+                             ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                 o (id, name, place, old_count, new_count, delay_us, error)
+            WHERE o.delay_us <> -2 OR o.place IS NOT NULL
+        LOOP
+            IF r.delay_us = -2 THEN
+                DELETE FROM events.outbox_owed w
+                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                      SELECT FROM events.outbox_receipt c
+                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));
+                CONTINUE;
+            END IF;
+            UPDATE events.outbox_owed w
+            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND w.retry_count = r.old_count;
+            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+                INSERT INTO events.outbox_owed
+                    (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                     retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false,
+                       r.new_count, r.error, r.due
+                FROM (SELECT * FROM events.outbox i
+                      WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                WHERE CASE r.name
+                    WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber s
+                        WHERE e.event_type LIKE ANY (s.patterns)
+                          AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0
+                                   FROM events.outbox_mark m
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                         AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                event_id := r.id;
+                subscriber_name := r.name;
+                due_at := r.due;
+                RETURN NEXT;
+            END IF;
+        END LOOP;
+
+        FOR r IN
+            SELECT o.name, array_agg(o.id) AS ids, (
+                SELECT ARRAY( -- s.patterns keeps a dropped type until the walk ends
+                    SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                    FROM unnest(s.types) t (name))
+                FROM events.outbox_subscriber s
+                WHERE s.name = o.name AND s.types IS NOT NULL) AS patterns
+            FROM unnest(owed_ids, subscribers, owed, delays_us) o (id, name, place, delay_us)
+            WHERE o.delay_us = -2 AND NOT EXISTS (
+                SELECT FROM events.outbox_owed w WHERE w.ctid = o.place AND NOT w.onward OFFSET 0)
+            GROUP BY o.name
+        LOOP
+            DELETE FROM events.outbox_receipt c
+            WHERE c.outbox_id = ANY (r.ids) AND c.subscriber = r.name
+              AND ((SELECT e.event_type FROM events.outbox e
+                    WHERE e.id = ANY (ARRAY[c.outbox_id]) ORDER BY e.id)
+                   LIKE ANY (r.patterns)) IS NOT FALSE;
+        END LOOP;
+    END IF;
+
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits)
+    JOIN events.outbox_subscriber s ON s.name = b.name
+    ORDER BY 1, 2
+    ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_complete(
+    event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    ids CONSTANT BIGINT[] :=
+        string_to_array(COALESCE(event_id::text, current_setting('outbox.event_ids', true)), ',');
+    times CONSTANT BIGINT[] := string_to_array(current_setting('outbox.occurred_at', true), ',');
+    reused BOOLEAN[];
+    written INTEGER;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED'
+            USING ERRCODE = 'feature_not_supported';
+    END IF;
+    LOCK TABLE events.outbox IN ACCESS SHARE MODE; -- first, as a TRUNCATE of all tables does
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber)
+    SELECT o.id, subscriber_name FROM events.outbox o
+    WHERE o.id = ANY (ids) AND (extract(epoch FROM o.occurred_at) * 1000000
+                                <> times[array_position(ids, o.id)]) IS NOT TRUE
+    ORDER BY o.id ON CONFLICT DO NOTHING;
+    GET DIAGNOSTICS written = ROW_COUNT;
+    IF written IS DISTINCT FROM cardinality(ids) THEN
+        reused := ARRAY(
+            SELECT extract(epoch FROM o.occurred_at) * 1000000 <> times[array_position(ids, o.id)]
+            FROM events.outbox o WHERE o.id = ANY (ids) ORDER BY o.id);
+        IF cardinality(reused) IS DISTINCT FROM cardinality(ids) THEN
+            RAISE EXCEPTION 'event % does not exist in database %',
+                array_to_string(ids, ' or '), current_database() USING ERRCODE = 'no_data_found';
+        END IF;
+        SELECT m.namespace INTO namespace FROM events.outbox_meta m;
+        first := CASE WHEN true = ANY (reused) THEN NULL ELSE false END;
+        RETURN;
+    END IF;
+    SELECT m.namespace, written = cardinality(ARRAY(
+        SELECT o.id FROM events.outbox o
+        WHERE o.id = ANY (ids)
+          AND ((o.published_at IS NULL
+                OR EXISTS (SELECT FROM events.outbox_subscriber s
+                           WHERE s.name = subscriber_name AND s.since < 'infinity'))
+               AND NOT EXISTS (SELECT FROM events.outbox_mark k
+                               WHERE k.subscriber = subscriber_name AND k.block = o.id >> 10
+                                 AND get_bit(k.bits, (o.id & 1023)::int) = 1)
+               OR EXISTS (SELECT FROM events.outbox_owed w
+                          WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity'
+                            AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
+                          ORDER BY w.aggregate_type OFFSET 0))
+        ORDER BY o.id))
+    INTO namespace, first
+    FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_scan(
+    subscriber_name TEXT, ids INT8MULTIRANGE, only_unpublished BOOLEAN, most INTEGER,
+    OUT unmarked BIGINT[], OUT reached BIGINT)
+LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+SET plan_cache_mode = force_generic_plan SET random_page_cost = 0
+AS $$
+DECLARE
+    block_cost CONSTANT INTEGER := 32;
+        -- in rows, for finding a block; four times as much for reading it
+    named BOOLEAN;
+    since TIMESTAMPTZ;
+    from_id BIGINT;
+    to_id BIGINT;
+    bits BIT(1024);
+    scanned INTEGER;
+    lacking BIGINT[];
+BEGIN
+    SELECT s.since < 'infinity', s.since INTO named, since FROM events.outbox_subscriber s
+    WHERE s.name = subscriber_name;
+    unmarked := '{}';
+    IF only_unpublished OR named IS NOT TRUE THEN
+        SELECT CASE WHEN count(*) = most THEN max(page.id) END,
+               COALESCE(array_agg(page.id) FILTER (
+                   WHERE (named OR page.next_retry_at IS DISTINCT FROM 'infinity')
+                     AND NOT EXISTS (SELECT FROM events.outbox_bit(subscriber_name, page.id))),
+                   '{}')
+        INTO reached, unmarked
+        FROM (SELECT e.id, e.next_retry_at
+              FROM events.outbox_ranges(ids) r,
+                   LATERAL (SELECT u.id, u.next_retry_at FROM events.outbox u
+                            WHERE u.published_at IS NULL AND u.id BETWEEN r.first_id AND r.last_id
+                            ORDER BY u.id OFFSET 0) e
+              LIMIT most) page;
+        RETURN;
+    END IF;
+
+    FOR from_id, to_id IN SELECT r.first_id, r.last_id FROM events.outbox_ranges(ids) r LOOP
+        LOOP
+            SELECT e.id INTO from_id FROM events.outbox e
+            WHERE e.id BETWEEN from_id AND to_id ORDER BY e.id LIMIT 1;
+            EXIT WHEN NOT FOUND;
+            reached := LEAST(from_id | 1023, to_id);
+            bits := COALESCE((SELECT m.bits FROM events.outbox_mark m
+                              WHERE m.subscriber = subscriber_name AND m.block = from_id >> 10),
+                             0::bit(1024));
+            most := most - block_cost;
+            IF bit_count(bits) < 1024 THEN
+                SELECT count(*),
+                       array_agg(page.id) FILTER (WHERE get_bit(bits, (page.id & 1023)::int) = 0)
+                INTO scanned, lacking
+                FROM (SELECT e.id FROM events.outbox e
+                      WHERE e.id BETWEEN from_id AND reached ORDER BY e.id OFFSET 0) page;
+                IF lacking IS NOT NULL AND since > '-infinity' THEN
+                    -- only this reads the table, and not just its index
+                    lacking := ARRAY(SELECT e.id FROM events.outbox e
+                                     WHERE e.id BETWEEN from_id AND reached
+                                       AND COALESCE(e.published_at, 'infinity') >= since
+                                       AND get_bit(bits, (e.id & 1023)::int) = 0
+                                     ORDER BY e.id);
+                END IF;
+                unmarked := unmarked || lacking;
+                most := most - 4 * block_cost - scanned;
+            END IF;
+            IF most <= 0 THEN
+                RETURN;
+            END IF;
+            EXIT WHEN reached = to_id;
+            from_id := reached + 1;
+        END LOOP;
+    END LOOP;
+    reached := NULL;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_follow_subscriber() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    last_number INTEGER;
+    last_awaited TEXT[];
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN NULL;
+    END IF;
+
+    IF TG_OP = 'DELETE' THEN
+        RETURN NULL;
+    END IF;
+    IF NEW.missing_since IS NOT NULL THEN
+        DELETE FROM events.outbox_subscriber s
+        WHERE s.name = NEW.name AND s.name = 'own-poller' AND s.types IS NULL;
+        RETURN NULL;
+    END IF;
+    IF NEW.types IS NULL OR NEW.types = OLD.types AND OLD.missing_since IS NULL THEN
+        RETURN NULL;
+    END IF;
+
+    UPDATE events.outbox_subscriber s SET claims = true WHERE s.name = NEW.name AND NOT s.claims;
+
+    SELECT p.number, p.awaited INTO last_number, last_awaited
+    FROM events.outbox_period p WHERE p.subscriber = NEW.name ORDER BY p.number DESC LIMIT 1;
+    IF FOUND OR NOT OLD.types <@ NEW.types THEN
+        INSERT INTO events.outbox_period
+            (subscriber, number, group_name, since, served, awaited, unread, published_from)
+        SELECT NEW.name, COALESCE(last_number, 0) + 1, NEW.group_name, now(), NEW.types,
+               COALESCE(last_awaited, '{}'),
+               COALESCE(range_agg(int8range(u.first_id, NULLIF(u.last_id, 9223372036854775807),
+                                            '[]')), '{}'),
+               CASE NEW.since WHEN 'infinity' THEN now() ELSE NEW.since END
+        FROM events.outbox_ranges(events.outbox_checkpoint(NEW.name)) r,
+             events.outbox_unmarked(NEW.name, r.first_id, r.last_id, 2147483647) u;
+    END IF;
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_failed() RETURNS TABLE (
+    id BIGINT, aggregate_type TEXT, aggregate_id UUID, event_type TEXT, payload JSONB,
+    occurred_at TIMESTAMPTZ, retry_count INTEGER, last_error TEXT, next_retry_at TIMESTAMPTZ,
+    subscriber TEXT)
+LANGUAGE sql STABLE
+AS $$
+    SELECT w.outbox_id, w.aggregate_type, w.aggregate_id, e.event_type, e.payload, e.occurred_at,
+           w.retry_count, w.last_error, w.next_retry_at, w.subscriber
+    FROM events.outbox_owed w,
+         LATERAL (SELECT o.event_type, o.payload, o.occurred_at FROM events.outbox o
+                  WHERE o.id = ANY (ARRAY[w.outbox_id]) ORDER BY o.id OFFSET 0) e
+    WHERE w.retry_count > 0 OR num_nonnulls(w.last_error) = 1 OR w.next_retry_at = 'infinity'
+    UNION ALL
+    -- The event's own row has a failure too, unless it is the mirror.
+    SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.payload, e.occurred_at,
+           e.retry_count, e.last_error, e.next_retry_at,
+           (SELECT min(s.name) FROM events.outbox_subscriber s
+            WHERE s.since = 'infinity' AND s.missing_since IS NULL
+              AND e.event_type LIKE ANY (s.patterns)
+              AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
+            HAVING count(*) = 1)
+    FROM (SELECT * FROM events.outbox o
+          WHERE o.published_at IS NULL AND o.next_retry_at
+              BETWEEN (SELECT '-infinity'::timestamptz) AND (SELECT 'infinity'::timestamptz)
+          ORDER BY o.next_retry_at OFFSET 0) e
+    WHERE (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_record_subscription(subscriber_name TEXT) RETURNS VOID
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    most CONSTANT INTEGER := 10000;
+    highest CONSTANT BIGINT := 9223372036854775807; -- a range cannot end there
+    newest CONSTANT BIGINT :=
+        (SELECT LEAST(COALESCE(max(e.id), 0), highest - 1) FROM events.outbox e);
+    s RECORD;
+    searched INT8MULTIRANGE;
+    reached BIGINT;
+    too_many BOOLEAN;
+    unread_ids INT8MULTIRANGE := '{}';
+    maybe_unread_ids INT8MULTIRANGE := '{}';
+    owed_ids INT8MULTIRANGE;
+    maybe_owed_ids INT8MULTIRANGE;
+    unclaimed_ids INT8MULTIRANGE;
+BEGIN
+    SELECT u.name, u.group_name, u.types, u.received, u.since, u.claims INTO STRICT s
+    FROM events.outbox_subscriber u WHERE u.name = subscriber_name;
+
+    IF s.since < 'infinity' THEN
+        searched := events.outbox_checkpoint(s.name);
+    ELSE -- below the first unpublished event, published_at alone decides for a row reader
+        searched := int8multirange(int8range(
+            COALESCE((SELECT e.id FROM events.outbox e
+                      WHERE e.published_at IS NULL ORDER BY e.id LIMIT 1), newest),
+            NULL));
+        unread_ids := '{(,)}' - searched;
+    END IF;
+    SELECT unread_ids
+           + COALESCE(range_agg(int8range(z.first_id, NULLIF(z.last_id, highest), '[]')), '{}'),
+           count(*) = most, max(z.last_id)
+    INTO unread_ids, too_many, reached
+    FROM (SELECT u.first_id, u.last_id
+          FROM events.outbox_ranges(searched) r,
+               events.outbox_unmarked(s.name, r.first_id, r.last_id, most) u
+          LIMIT most) z;
+    IF too_many THEN
+        unread_ids := unread_ids + int8multirange(int8range(newest, NULL, '()'));
+        maybe_unread_ids :=
+            searched * int8multirange(int8range(LEAST(reached, newest), newest, '(]'));
+    END IF;
+
+    -- An onward row asks for later events of whatever types the subscriber has when it is expanded.
+    SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]'))
+                    FILTER (WHERE NOT w.onward), '{}'),
+           CASE WHEN count(*) = most OR bool_or(w.onward) THEN '{(,)}' ELSE '{}' END::int8multirange
+    INTO owed_ids, maybe_owed_ids
+    FROM (SELECT o.outbox_id, o.onward FROM events.outbox_owed o
+          WHERE o.subscriber = s.name ORDER BY o.next_retry_at LIMIT most) w;
+
+    SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]')), '{}'),
+           count(*) = most, max(w.outbox_id)
+    INTO unclaimed_ids, too_many, reached
+    FROM (SELECT o.outbox_id FROM events.outbox_owed o
+          WHERE s.claims AND o.subscriber = '' ORDER BY o.next_retry_at, o.outbox_id LIMIT most) w;
+    IF too_many THEN
+        maybe_owed_ids := maybe_owed_ids + int8multirange(int8range(reached, NULL));
+    END IF;
+
+    -- A release without periods leaves a standby's events to a later worker with the same types.
+    SELECT maybe_owed_ids + COALESCE(range_agg(range_merge(p.unread)), '{}') INTO maybe_owed_ids
+    FROM events.outbox_period p
+    WHERE p.subscriber = s.name AND p.awaited <> '{}' AND NOT p.served @> s.types;
+
+    INSERT INTO events.outbox_subscription (
+        subscriber, name, group_name, types, received, shared, published_from,
+        unread, maybe_unread, owed, maybe_owed, unclaimed)
+    VALUES (
+        s.name, s.name, s.group_name, s.types,
+        CASE WHEN s.received - s.types = '{}' AND jsonb_exists_all(s.received, s.types)
+             THEN s.received END,
+        EXISTS (SELECT FROM pg_locks l -- "subs": see the query HoldSubscribers
+                WHERE l.locktype = 'advisory' AND l.classid = x'73756273'::int::oid
+                  AND l.objid = hashtext(s.name)::oid
+                  AND l.database = (SELECT d.oid FROM pg_database d
+                                    WHERE d.datname = current_database())
+                  AND l.pid <> pg_backend_pid()),
+        CASE s.since WHEN 'infinity' THEN now() ELSE s.since END,
+        unread_ids, maybe_unread_ids, owed_ids, maybe_owed_ids, unclaimed_ids);
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_retry_count() RETURNS trigger
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RAISE EXCEPTION 'events.outbox: retry_count of event % would fall from % to %; it never falls',
+        OLD.id, OLD.retry_count, NEW.retry_count
+        USING ERRCODE = 'check_violation',
+              HINT = 'To retry an event, run outbox events retry or outbox dead retry.';
+END
+$$;
+-- +goose StatementEnd
+
+CREATE OR REPLACE TRIGGER outbox_follow_failure
+AFTER INSERT ON events.outbox_owed
+FOR EACH ROW
+WHEN ((NEW.retry_count > 0 OR NEW.last_error IS NOT NULL OR NEW.next_retry_at = 'infinity')
+      AND NEW.subscriber <> '' AND NOT NEW.onward)
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE OR REPLACE TRIGGER outbox_follow_changed_failure
+AFTER UPDATE OF retry_count, last_error, next_retry_at ON events.outbox_owed
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE OR REPLACE TRIGGER outbox_follow_ended_failure
+AFTER DELETE ON events.outbox_owed
+FOR EACH ROW
+WHEN ((OLD.retry_count > 0 OR OLD.last_error IS NOT NULL OR OLD.next_retry_at = 'infinity')
+      AND pg_trigger_depth() = 0)
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE OR REPLACE TRIGGER outbox_hand_over_columns
+BEFORE INSERT OR UPDATE OF since OR DELETE ON events.outbox_subscriber
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_hand_over_columns();
+
+-- Adopted dead letters become owed rows, unless the columns belong to a row reader.
+-- +goose StatementBegin
+DO $$
+BEGIN
+    IF (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) THEN
+        INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                                        retry_count, last_error, next_retry_at)
+        SELECT e.id,
+               CASE WHEN e.last_error LIKE 'no subscriber for event %' THEN ''
+                    ELSE 'own-poller' END,
+               e.aggregate_type, e.aggregate_id, false, COALESCE(e.retry_count, 0), e.last_error,
+               'infinity'
+        FROM events.outbox e
+        WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity'
+          AND (NOT EXISTS (SELECT FROM events.outbox_owed w WHERE w.outbox_id = e.id)
+               OR e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m))
+        ON CONFLICT DO NOTHING;
+        PERFORM events.outbox_mirror(min(w.outbox_id), max(w.outbox_id)) FROM events.outbox_owed w;
+    END IF;
+END
+$$;
+-- +goose StatementEnd
+
+-- 6. The order of commits, and the keys of scheduled events. db/schema explains these objects.
 --
 -- Publishers lock the two tables in any order. So each try gets both locks or releases them within
 -- a second, before PostgreSQL would end a publisher for a deadlock.
@@ -668,17 +1321,594 @@ AS 'SELECT 29';
 -- +goose Down
 -- Schema 28 can read all converted state.
 SET LOCAL lock_timeout = '300ms';
+
+-- The unnamed group's subscribers become row readers, unless they lack a published event. This
+-- reads the table, so it precedes the locks that stop publishers.
+UPDATE events.outbox_subscriber s SET since = 'infinity'
+WHERE s.group_name = '' AND s.since < 'infinity' AND s.missing_since IS NULL AND NOT EXISTS (
+    SELECT FROM events.outbox e
+    LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
+    WHERE e.published_at >= s.since AND e.event_type LIKE ANY (s.patterns)
+      AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1);
+
 -- +goose StatementBegin
 DO $$
 DECLARE
     mover TEXT := pg_get_functiondef('events.outbox_move_due'::regproc);
-    keeper TEXT := pg_get_functiondef('events.outbox_keep_owed'::regproc);
 BEGIN
     LOCK TABLE events.outbox, events.outbox_scheduled IN ACCESS EXCLUSIVE MODE;
     mover := regexp_replace(mover, 'IF moved > 0 THEN[^;]*;[^;]*;[^;]*;', '');
     EXECUTE regexp_replace(mover, 'CASE WHEN SQLSTATE[^;]*END,', 'left(SQLERRM, 1000),');
-    EXECUTE replace(keeper, '(s.since < ''infinity'' OR s.group_name <> '''')',
-                    's.group_name <> ''''');
+
+    -- The mirror ends, and adopted dead letters are stored in their rows again.
+    LOCK TABLE events.outbox_owed, events.outbox_subscriber IN ACCESS EXCLUSIVE MODE;
+    DROP FUNCTION events.outbox_follow_failure, events.outbox_hand_over_columns,
+        events.outbox_mirror CASCADE;
+    DELETE FROM events.outbox_group WHERE name = '';
+    IF (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) THEN
+        WITH adopted AS (DELETE FROM events.outbox_owed w WHERE w.subscriber = 'own-poller'
+                         RETURNING w.outbox_id)
+        UPDATE events.outbox e SET next_retry_at = NULL
+        WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
+          AND e.id NOT IN (SELECT a.outbox_id FROM adopted a);
+    END IF;
+END
+$$;
+-- +goose StatementEnd
+
+-- The functions of schema 28.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox') THEN
+        IF NOT EXISTS (SELECT FROM pg_catalog.pg_constraint k
+                       WHERE k.conrelid = to_regclass('events.outbox_owed')
+                         AND k.confrelid = TG_RELID)
+        THEN
+            RETURN OLD;
+        END IF;
+    END IF;
+    IF current_setting('outbox.erasing', true) = 'on' THEN
+        RETURN OLD;
+    END IF;
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.group_name <> '')
+       AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
+    THEN
+        RETURN OLD;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
+       OR EXISTS (SELECT FROM events.outbox_subscriber s
+           WHERE s.group_name <> '' AND OLD.event_type LIKE ANY (s.patterns)
+             AND COALESCE(OLD.published_at, 'infinity') >= s.since
+             AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
+                           WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
+       OR EXISTS (SELECT
+           FROM ((SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
+                 UNION ALL
+                 (SELECT o.subscriber FROM events.outbox_owed o
+                  WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
+                    AND o.aggregate_id = OLD.aggregate_id
+                    AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+                  ORDER BY o.aggregate_type OFFSET 0)) w
+           WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
+              OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s
+                                           WHERE s.group_name <> '')))
+    THEN
+        IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity'
+           AND TG_RELID = to_regclass('events.outbox')
+        THEN
+            UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL
+            WHERE e.ctid = OLD.ctid;
+        END IF;
+        IF current_setting('outbox.warned_at', true)
+            IS DISTINCT FROM extract(epoch FROM statement_timestamp())::text
+        THEN
+            PERFORM set_config('outbox.warned_at',
+                               extract(epoch FROM statement_timestamp())::text, true);
+            RAISE WARNING 'DELETE skips events that a subscriber has yet to get, such as event %',
+                OLD.id
+                USING HINT = 'To delete a dead letter, first run `outbox dead discard ID`. '
+                    || '`outbox events show ID` lists the subscribers that still need an event. '
+                    || 'For personal data, see docs/retention.md#erase-a-customer.';
+        END IF;
+        RETURN NULL;
+    END IF;
+    RETURN OLD;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    plain RECORD;
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_owed') THEN
+        RETURN NEW;
+    END IF;
+    IF NEW.subscriber = '' THEN
+        RETURN CASE WHEN NOT EXISTS (
+            SELECT FROM (SELECT o.event_type FROM events.outbox o
+                         WHERE o.id = ANY (ARRAY[NEW.outbox_id]) ORDER BY o.id OFFSET 0) e,
+                        events.outbox_subscriber s
+            WHERE (s.group_name <> ''
+                   OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))
+              AND e.event_type LIKE ANY (s.patterns))
+        THEN NEW END;
+    END IF;
+    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain
+    FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber
+      AND NOT w.onward
+    ORDER BY w.outbox_id FOR UPDATE;
+    IF FOUND THEN
+        DELETE FROM events.outbox_owed w WHERE w.ctid = plain.place;
+    END IF;
+    IF plain.next_retry_at < 'infinity' THEN
+        NEW.retry_count := plain.retry_count;
+        NEW.last_error := plain.last_error;
+        NEW.next_retry_at := plain.next_retry_at;
+    END IF;
+    RETURN NEW;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_settle(
+    first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
+    mark_subscribers TEXT[], mark_blocks BIGINT[], mark_bits TEXT[],
+    owed_ids BIGINT[], subscribers TEXT[], old_counts INTEGER[], new_counts INTEGER[],
+    delays_us BIGINT[], errors TEXT[]
+) RETURNS TABLE (event_id BIGINT, subscriber_name TEXT, due_at TIMESTAMPTZ)
+LANGUAGE plpgsql
+SET lock_timeout = '1s' SET plan_cache_mode = force_generic_plan SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    r RECORD;
+    owed TID[];
+BEGIN
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM FROM events.outbox e
+        WHERE e.id = ANY
+            (ARRAY(SELECT o.id
+                   FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
+                   WHERE o.old_count < 0 AND o.delay_us > -2))
+        ORDER BY e.id FOR KEY SHARE;
+    END IF;
+
+    IF server <> pg_postmaster_start_time() OR identities <> (
+        SELECT COALESCE(string_agg(timestamptz_send(COALESCE(e.occurred_at, '-infinity'))
+                                   || uuid_send(e.aggregate_id), ''), '')
+        FROM unnest(first_ids, last_ids) s (first_id, last_id),
+             LATERAL (SELECT i.occurred_at, i.aggregate_id FROM events.outbox i
+                      WHERE i.id BETWEEN s.first_id AND s.last_id ORDER BY i.id OFFSET 0) e)
+    THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+
+    IF cardinality(owed_ids) > 0 THEN
+        PERFORM (SELECT true FROM events.outbox_owed w
+                 WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                 ORDER BY w.outbox_id FOR UPDATE)
+        FROM unnest(owed_ids, subscribers) o (id, name);
+    -- Two workers can have one event for a moment. The second one must see the first one's outcome.
+        INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+        SELECT b.name, b.block, 0::bit(1024)
+        FROM unnest(mark_subscribers, mark_blocks) b (name, block)
+        JOIN events.outbox_subscriber s ON s.name = b.name
+        ORDER BY 1, 2
+        ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits WHERE false;
+        owed := ARRAY(SELECT (SELECT w.ctid FROM events.outbox_owed w
+                              WHERE w.outbox_id = ANY (ARRAY[o.id]) AND w.subscriber || '' = o.name
+                              ORDER BY w.outbox_id FOR UPDATE)
+                      FROM unnest(owed_ids, subscribers) o (id, name));
+
+        FOR r IN
+            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
+                             ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                 o (id, name, place, old_count, new_count, delay_us, error)
+            WHERE o.delay_us <> -2 OR o.place IS NOT NULL
+        LOOP
+            IF r.delay_us = -2 THEN
+                DELETE FROM events.outbox_owed w
+                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                      SELECT FROM events.outbox_receipt c
+                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));
+                CONTINUE;
+            END IF;
+            UPDATE events.outbox_owed w
+            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
+            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND w.retry_count = r.old_count;
+            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+                INSERT INTO events.outbox_owed
+                    (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                     retry_count, last_error, next_retry_at)
+                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false,
+                       r.new_count, r.error, r.due
+                FROM (SELECT * FROM events.outbox i
+                      WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
+                WHERE CASE r.name
+                    WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber s
+                        WHERE e.event_type LIKE ANY (s.patterns)
+                          AND (s.group_name <> '' OR s.missing_since IS NULL))
+                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0
+                                   FROM events.outbox_mark m
+                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                         AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                event_id := r.id;
+                subscriber_name := r.name;
+                due_at := r.due;
+                RETURN NEXT;
+            END IF;
+        END LOOP;
+
+        FOR r IN
+            SELECT o.name, array_agg(o.id) AS ids, (
+                SELECT ARRAY( -- s.patterns keeps a dropped type until the walk ends
+                    SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                    FROM unnest(s.types) t (name))
+                FROM events.outbox_subscriber s
+                WHERE s.name = o.name AND s.types IS NOT NULL) AS patterns
+            FROM unnest(owed_ids, subscribers, owed, delays_us) o (id, name, place, delay_us)
+            WHERE o.delay_us = -2 AND NOT EXISTS (
+                SELECT FROM events.outbox_owed w WHERE w.ctid = o.place AND NOT w.onward OFFSET 0)
+            GROUP BY o.name
+        LOOP
+            DELETE FROM events.outbox_receipt c
+            WHERE c.outbox_id = ANY (r.ids) AND c.subscriber = r.name
+              AND ((SELECT e.event_type FROM events.outbox e
+                    WHERE e.id = ANY (ARRAY[c.outbox_id]) ORDER BY e.id)
+                   LIKE ANY (r.patterns)) IS NOT FALSE;
+        END LOOP;
+    END IF;
+
+    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
+    SELECT b.name, b.block, ('x' || b.bits)::bit(1024)
+    FROM unnest(mark_subscribers, mark_blocks, mark_bits) b (name, block, bits)
+    JOIN events.outbox_subscriber s ON s.name = b.name
+    ORDER BY 1, 2
+    ON CONFLICT (subscriber, block) DO UPDATE SET bits = m.bits | EXCLUDED.bits;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_complete(
+    event_id BIGINT, subscriber_name TEXT, OUT namespace UUID, OUT first BOOLEAN)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    ids CONSTANT BIGINT[] :=
+        string_to_array(COALESCE(event_id::text, current_setting('outbox.event_ids', true)), ',');
+    times CONSTANT BIGINT[] := string_to_array(current_setting('outbox.occurred_at', true), ',');
+    reused BOOLEAN[];
+    written INTEGER;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'events.outbox_complete needs a transaction that is READ COMMITTED'
+            USING ERRCODE = 'feature_not_supported';
+    END IF;
+    LOCK TABLE events.outbox IN ACCESS SHARE MODE; -- first, as a TRUNCATE of all tables does
+    INSERT INTO events.outbox_receipt (outbox_id, subscriber)
+    SELECT o.id, subscriber_name FROM events.outbox o
+    WHERE o.id = ANY (ids) AND (extract(epoch FROM o.occurred_at) * 1000000
+                                <> times[array_position(ids, o.id)]) IS NOT TRUE
+    ORDER BY o.id ON CONFLICT DO NOTHING;
+    GET DIAGNOSTICS written = ROW_COUNT;
+    IF written IS DISTINCT FROM cardinality(ids) THEN
+        reused := ARRAY(
+            SELECT extract(epoch FROM o.occurred_at) * 1000000 <> times[array_position(ids, o.id)]
+            FROM events.outbox o WHERE o.id = ANY (ids) ORDER BY o.id);
+        IF cardinality(reused) IS DISTINCT FROM cardinality(ids) THEN
+            RAISE EXCEPTION 'event % does not exist in database %',
+                array_to_string(ids, ' or '), current_database() USING ERRCODE = 'no_data_found';
+        END IF;
+        SELECT m.namespace INTO namespace FROM events.outbox_meta m;
+        first := CASE WHEN true = ANY (reused) THEN NULL ELSE false END;
+        RETURN;
+    END IF;
+    SELECT m.namespace, written = cardinality(ARRAY(
+        SELECT o.id FROM events.outbox o
+        WHERE o.id = ANY (ids)
+          AND ((o.published_at IS NULL
+                OR EXISTS (SELECT FROM events.outbox_subscriber s
+                           WHERE s.name = subscriber_name AND s.group_name <> ''))
+               AND NOT EXISTS (SELECT FROM events.outbox_mark k
+                               WHERE k.subscriber = subscriber_name AND k.block = o.id >> 10
+                                 AND get_bit(k.bits, (o.id & 1023)::int) = 1)
+               OR EXISTS (SELECT FROM events.outbox_owed w
+                          WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
+                            AND w.aggregate_id = o.aggregate_id AND w.subscriber = subscriber_name
+                            AND w.next_retry_at < 'infinity'
+                            AND (w.outbox_id = o.id OR w.onward AND w.outbox_id < o.id)
+                          ORDER BY w.aggregate_type OFFSET 0))
+        ORDER BY o.id))
+    INTO namespace, first
+    FROM (SELECT) one LEFT JOIN events.outbox_meta m ON true;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_scan(
+    subscriber_name TEXT, ids INT8MULTIRANGE, only_unpublished BOOLEAN, most INTEGER,
+    OUT unmarked BIGINT[], OUT reached BIGINT)
+LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+SET plan_cache_mode = force_generic_plan SET random_page_cost = 0
+AS $$
+DECLARE
+    block_cost CONSTANT INTEGER := 32;
+        -- in rows, for finding a block; four times as much for reading it
+    named BOOLEAN;
+    since TIMESTAMPTZ;
+    from_id BIGINT;
+    to_id BIGINT;
+    bits BIT(1024);
+    scanned INTEGER;
+    lacking BIGINT[];
+BEGIN
+    SELECT s.group_name <> '', s.since INTO named, since FROM events.outbox_subscriber s
+    WHERE s.name = subscriber_name;
+    unmarked := '{}';
+    IF only_unpublished OR named IS NOT TRUE THEN
+        SELECT CASE WHEN count(*) = most THEN max(page.id) END,
+               COALESCE(array_agg(page.id) FILTER (
+                   WHERE (named OR page.next_retry_at IS DISTINCT FROM 'infinity')
+                     AND NOT EXISTS (SELECT FROM events.outbox_bit(subscriber_name, page.id))),
+                   '{}')
+        INTO reached, unmarked
+        FROM (SELECT e.id, e.next_retry_at
+              FROM events.outbox_ranges(ids) r,
+                   LATERAL (SELECT u.id, u.next_retry_at FROM events.outbox u
+                            WHERE u.published_at IS NULL AND u.id BETWEEN r.first_id AND r.last_id
+                            ORDER BY u.id OFFSET 0) e
+              LIMIT most) page;
+        RETURN;
+    END IF;
+
+    FOR from_id, to_id IN SELECT r.first_id, r.last_id FROM events.outbox_ranges(ids) r LOOP
+        LOOP
+            SELECT e.id INTO from_id FROM events.outbox e
+            WHERE e.id BETWEEN from_id AND to_id ORDER BY e.id LIMIT 1;
+            EXIT WHEN NOT FOUND;
+            reached := LEAST(from_id | 1023, to_id);
+            bits := COALESCE((SELECT m.bits FROM events.outbox_mark m
+                              WHERE m.subscriber = subscriber_name AND m.block = from_id >> 10),
+                             0::bit(1024));
+            most := most - block_cost;
+            IF bit_count(bits) < 1024 THEN
+                SELECT count(*),
+                       array_agg(page.id) FILTER (WHERE get_bit(bits, (page.id & 1023)::int) = 0)
+                INTO scanned, lacking
+                FROM (SELECT e.id FROM events.outbox e
+                      WHERE e.id BETWEEN from_id AND reached ORDER BY e.id OFFSET 0) page;
+                IF lacking IS NOT NULL AND since > '-infinity' THEN
+                    -- only this reads the table, and not just its index
+                    lacking := ARRAY(SELECT e.id FROM events.outbox e
+                                     WHERE e.id BETWEEN from_id AND reached
+                                       AND COALESCE(e.published_at, 'infinity') >= since
+                                       AND get_bit(bits, (e.id & 1023)::int) = 0
+                                     ORDER BY e.id);
+                END IF;
+                unmarked := unmarked || lacking;
+                most := most - 4 * block_cost - scanned;
+            END IF;
+            IF most <= 0 THEN
+                RETURN;
+            END IF;
+            EXIT WHEN reached = to_id;
+            from_id := reached + 1;
+        END LOOP;
+    END LOOP;
+    reached := NULL;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_follow_subscriber() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    last_number INTEGER;
+    last_awaited TEXT[];
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN NULL;
+    END IF;
+
+    IF TG_OP = 'DELETE' THEN
+        IF OLD.name = 'own-poller' AND OLD.types IS NULL THEN
+            UPDATE events.outbox SET next_retry_at = 'infinity'
+            WHERE published_at IS NULL AND retry_count >= 10
+              AND next_retry_at IS DISTINCT FROM 'infinity';
+            UPDATE events.outbox_meta SET adopted_up_to = (SELECT max(e.id) FROM events.outbox e)
+            WHERE singleton;
+        END IF;
+        RETURN NULL;
+    END IF;
+    IF NEW.missing_since IS NOT NULL THEN
+        DELETE FROM events.outbox_subscriber s
+        WHERE s.name = NEW.name AND s.name = 'own-poller' AND s.types IS NULL;
+        RETURN NULL;
+    END IF;
+    IF NEW.types IS NULL OR NEW.types = OLD.types AND OLD.missing_since IS NULL THEN
+        RETURN NULL;
+    END IF;
+
+    UPDATE events.outbox_subscriber s SET claims = true WHERE s.name = NEW.name AND NOT s.claims;
+
+    SELECT p.number, p.awaited INTO last_number, last_awaited
+    FROM events.outbox_period p WHERE p.subscriber = NEW.name ORDER BY p.number DESC LIMIT 1;
+    IF FOUND OR NOT OLD.types <@ NEW.types THEN
+        INSERT INTO events.outbox_period
+            (subscriber, number, group_name, since, served, awaited, unread, published_from)
+        SELECT NEW.name, COALESCE(last_number, 0) + 1, NEW.group_name, now(), NEW.types,
+               COALESCE(last_awaited, '{}'),
+               COALESCE(range_agg(int8range(u.first_id, NULLIF(u.last_id, 9223372036854775807),
+                                            '[]')), '{}'),
+               CASE NEW.group_name WHEN '' THEN now() ELSE NEW.since END
+        FROM events.outbox_ranges(events.outbox_checkpoint(NEW.name)) r,
+             events.outbox_unmarked(NEW.name, r.first_id, r.last_id, 2147483647) u;
+    END IF;
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_failed() RETURNS TABLE (
+    id BIGINT, aggregate_type TEXT, aggregate_id UUID, event_type TEXT, payload JSONB,
+    occurred_at TIMESTAMPTZ, retry_count INTEGER, last_error TEXT, next_retry_at TIMESTAMPTZ,
+    subscriber TEXT)
+LANGUAGE sql STABLE
+AS $$
+    SELECT w.outbox_id, w.aggregate_type, w.aggregate_id, e.event_type, e.payload, e.occurred_at,
+           w.retry_count, w.last_error, w.next_retry_at, w.subscriber
+    FROM events.outbox_owed w,
+         LATERAL (SELECT o.event_type, o.payload, o.occurred_at FROM events.outbox o
+                  WHERE o.id = ANY (ARRAY[w.outbox_id]) ORDER BY o.id OFFSET 0) e
+    WHERE w.retry_count > 0 OR num_nonnulls(w.last_error) = 1 OR w.next_retry_at = 'infinity'
+    UNION ALL
+    -- A failure in the event's own row belongs to the unnamed group.
+    SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.payload, e.occurred_at,
+           e.retry_count, e.last_error, e.next_retry_at,
+           (SELECT min(s.name) FROM events.outbox_subscriber s
+            WHERE s.group_name = '' AND s.missing_since IS NULL
+              AND e.event_type LIKE ANY (s.patterns)
+              AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
+            HAVING count(*) = 1)
+    FROM (SELECT * FROM events.outbox o
+          WHERE o.published_at IS NULL AND o.next_retry_at
+              BETWEEN (SELECT '-infinity'::timestamptz) AND (SELECT 'infinity'::timestamptz)
+          ORDER BY o.next_retry_at OFFSET 0) e
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_record_subscription(subscriber_name TEXT) RETURNS VOID
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp SET jit = off
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+AS $$
+DECLARE
+    most CONSTANT INTEGER := 10000;
+    highest CONSTANT BIGINT := 9223372036854775807; -- a range cannot end there
+    newest CONSTANT BIGINT :=
+        (SELECT LEAST(COALESCE(max(e.id), 0), highest - 1) FROM events.outbox e);
+    s RECORD;
+    searched INT8MULTIRANGE;
+    reached BIGINT;
+    too_many BOOLEAN;
+    unread_ids INT8MULTIRANGE := '{}';
+    maybe_unread_ids INT8MULTIRANGE := '{}';
+    owed_ids INT8MULTIRANGE;
+    maybe_owed_ids INT8MULTIRANGE;
+    unclaimed_ids INT8MULTIRANGE;
+BEGIN
+    SELECT u.name, u.group_name, u.types, u.received, u.since, u.claims INTO STRICT s
+    FROM events.outbox_subscriber u WHERE u.name = subscriber_name;
+
+    IF s.group_name <> '' THEN
+        searched := events.outbox_checkpoint(s.name);
+    ELSIF s.since = 'infinity' THEN -- below the first unpublished event, published_at alone decides
+        searched := int8multirange(int8range(
+            COALESCE((SELECT e.id FROM events.outbox e
+                      WHERE e.published_at IS NULL ORDER BY e.id LIMIT 1), newest),
+            NULL));
+        unread_ids := '{(,)}' - searched;
+    ELSE
+        searched := '{(,)}';
+    END IF;
+    SELECT unread_ids
+           + COALESCE(range_agg(int8range(z.first_id, NULLIF(z.last_id, highest), '[]')), '{}'),
+           count(*) = most, max(z.last_id)
+    INTO unread_ids, too_many, reached
+    FROM (SELECT u.first_id, u.last_id
+          FROM events.outbox_ranges(searched) r,
+               events.outbox_unmarked(s.name, r.first_id, r.last_id, most) u
+          LIMIT most) z;
+    IF too_many THEN
+        unread_ids := unread_ids + int8multirange(int8range(newest, NULL, '()'));
+        maybe_unread_ids :=
+            searched * int8multirange(int8range(LEAST(reached, newest), newest, '(]'));
+    END IF;
+
+    -- An onward row asks for later events of whatever types the subscriber has when it is expanded.
+    SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]'))
+                    FILTER (WHERE NOT w.onward), '{}'),
+           CASE WHEN count(*) = most OR bool_or(w.onward) THEN '{(,)}' ELSE '{}' END::int8multirange
+    INTO owed_ids, maybe_owed_ids
+    FROM (SELECT o.outbox_id, o.onward FROM events.outbox_owed o
+          WHERE o.subscriber = s.name ORDER BY o.next_retry_at LIMIT most) w;
+
+    SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]')), '{}'),
+           count(*) = most, max(w.outbox_id)
+    INTO unclaimed_ids, too_many, reached
+    FROM (SELECT o.outbox_id FROM events.outbox_owed o
+          WHERE s.claims AND o.subscriber = '' ORDER BY o.next_retry_at, o.outbox_id LIMIT most) w;
+    IF too_many THEN
+        maybe_owed_ids := maybe_owed_ids + int8multirange(int8range(reached, NULL));
+    END IF;
+
+    -- A release without periods leaves a standby's events to a later worker with the same types.
+    SELECT maybe_owed_ids + COALESCE(range_agg(range_merge(p.unread)), '{}') INTO maybe_owed_ids
+    FROM events.outbox_period p
+    WHERE p.subscriber = s.name AND p.awaited <> '{}' AND NOT p.served @> s.types;
+
+    INSERT INTO events.outbox_subscription (
+        subscriber, name, group_name, types, received, shared, published_from,
+        unread, maybe_unread, owed, maybe_owed, unclaimed)
+    VALUES (
+        s.name, s.name, s.group_name, s.types,
+        CASE WHEN s.received - s.types = '{}' AND jsonb_exists_all(s.received, s.types)
+             THEN s.received END,
+        EXISTS (SELECT FROM pg_locks l -- "subs": see the query HoldSubscribers
+                WHERE l.locktype = 'advisory' AND l.classid = x'73756273'::int::oid
+                  AND l.objid = hashtext(s.name)::oid
+                  AND l.database = (SELECT d.oid FROM pg_database d
+                                    WHERE d.datname = current_database())
+                  AND l.pid <> pg_backend_pid()),
+        CASE s.group_name WHEN '' THEN LEAST(s.since, now()) ELSE s.since END,
+        unread_ids, maybe_unread_ids, owed_ids, maybe_owed_ids, unclaimed_ids);
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_keep_retry_count() RETURNS trigger
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RAISE EXCEPTION 'events.outbox: retry_count of event % would fall from % to %; it never falls',
+        OLD.id, OLD.retry_count, NEW.retry_count
+        USING ERRCODE = 'check_violation',
+              HINT = 'Set next_retry_at to retry an event, and leave retry_count.';
 END
 $$;
 -- +goose StatementEnd

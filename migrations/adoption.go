@@ -109,11 +109,11 @@ func reportAdoption(ctx context.Context, db *sql.DB, report func(string)) error 
 		report("its dead letters stay dead for every group until you decide: see `outbox dead list`")
 	}
 	if hasPoller {
-		report("your own poller keeps setting published_at: no named group sets it while subscriber " + groups.OwnPoller + " exists")
+		report("your own poller keeps setting published_at: no worker sets it while subscriber " + groups.OwnPoller + " exists")
 		report("next: run a pilot beside the poller with `outbox run --group NAME`; a worker without a group takes over from the poller")
 		report("to cut over: stop your poller, start the group that replaces it, then run `outbox subscriber forget " + groups.OwnPoller + "`")
 	} else {
-		warn(ctx, "no poller of your own is registered for events.outbox: if one reads the table, it will lose events to a named group, "+
+		warn(ctx, "no poller of your own is registered for events.outbox: if one reads the table, it will lose events to a worker, "+
 			"which sets published_at; stop it before you start a worker, or register it as "+manual.URL+"adopting.md says")
 	}
 	report(manual.URL + "adopting.md has each step, and the way back")

@@ -97,7 +97,7 @@ func TestAdoptionReport(t *testing.T) {
 			t.Fatalf("%d warnings, error %v", len(warnings), err)
 		}
 		assertSays(t, said, "with 1 event: 0 published, 1 pending")
-		assertSays(t, <-warnings, "will lose events to a named group")
+		assertSays(t, <-warnings, "will lose events to a worker")
 		if strings.Contains(said, "next_retry_at") || strings.Contains(said, "own-poller") {
 			t.Errorf("it says:\n%s", said)
 		}

@@ -103,12 +103,25 @@ func guardsOf(steps []source) string {
 	for _, step := range steps {
 		for _, s := range splitStatements(step.down) {
 			if s.isGuard() {
-				guards += enclose(fmt.Sprintf(guardIfApplied, step.version, s))
+				guard := strings.Replace(string(s), hasMissedEvents, hasMissedEvents+staysBehind, 1)
+				guards += enclose(fmt.Sprintf(guardIfApplied, step.version, guard))
 			}
 		}
 	}
 	return guards
 }
+
+// hasMissedEvents is a condition of migration 16's guard. At schema 29 it holds for all
+// subscribers, so staysBehind narrows it to those that the Down of 29 does not make row readers.
+const (
+	hasMissedEvents = "WHERE s.since < 'infinity'"
+	staysBehind     = `
+      AND (events.outbox_schema_version() < 29 OR s.missing_since IS NOT NULL OR EXISTS (
+          SELECT FROM events.outbox e
+          LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
+          WHERE e.published_at >= s.since AND e.event_type LIKE ANY (s.patterns)
+            AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1))`
+)
 
 func (s statement) isGuard() bool { return strings.Contains(string(s), "ERRCODE = 'object_in_use'") }
 

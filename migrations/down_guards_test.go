@@ -16,7 +16,8 @@ import (
 const (
 	addBilling = `INSERT INTO events.outbox_group VALUES ('billing', 1);
 		INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('billing/mail', 'billing', '-infinity');`
-	addMissing     = "INSERT INTO events.outbox_subscriber (name, since) VALUES ('mail', now() - interval '1 day');"
+	addUnnamed     = "INSERT INTO events.outbox_subscriber (name, since) VALUES ('mail', now() - interval '1 day');"
+	addMissing     = addUnnamed + "UPDATE events.outbox_subscriber SET missing_since = now();"
 	addScheduled   = "SELECT events.schedule('remind', now() + interval '1 day', 'order', 1, 'Placed');"
 	addPublished   = insert + "; UPDATE events.outbox SET published_at = now();"
 	addForeignKey  = "CREATE TABLE mine (id BIGINT REFERENCES events.outbox);"
@@ -32,6 +33,7 @@ func TestRefusedGooseDownChangesNothing(t *testing.T) {
 	}{
 		"a group":              {addBilling, "outbox group forget", 16},
 		"a missing subscriber": {addMissing, "outbox subscriber forget", 16},
+		"a missed event":       {addUnnamed + addPublished, "run a worker", 16},
 		"a scheduled event":    {addScheduled, "outbox scheduled list", 17},
 		"protect":              {protect, "outbox protect --off", 27},
 		"a view of failures":   {addFailureView, "mine", 27},
@@ -58,6 +60,26 @@ func TestRefusedGooseDownChangesNothing(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestDownPassesAnUnnamedSubscriberThatLacksNoPublishedEvent(t *testing.T) {
+	t.Parallel()
+	const markAll = `INSERT INTO events.outbox_mark VALUES ('mail', 0, ~0::bit(1024));`
+	for _, useGoose := range []bool{false, true} {
+		db := pgtest.Database(t)
+		exec(t, db, addUnnamed, addPublished, markAll, insert)
+		if useGoose {
+			err := withGoose(t, db.URL, scriptOf(t, migrations.FormatGoose, 15, migrations.Latest), "down")
+			if err != nil {
+				t.Fatalf("got %v, want no error", err)
+			}
+		} else {
+			down(t, db, 15)
+		}
+		if got := query[int](t, db, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL"); got != 1 {
+			t.Errorf("got %d unpublished events, want 1", got)
+		}
 	}
 }
 
@@ -147,9 +169,9 @@ func TestDownWarnsThatProtectEnds(t *testing.T) {
 }
 
 // drainWith delivers the due events to a subscriber whose handler returns result.
-func drainWith(t *testing.T, db *pgtest.DB, group, eventType string, result error) {
+func drainWith(t *testing.T, db *pgtest.DB, eventType string, result error) {
 	t.Helper()
-	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL, Group: group})
+	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: db.URL})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,26 +213,24 @@ func TestGooseNewKeepsUndeliveredEvents(t *testing.T) {
 		})
 	}
 	failed := errors.New("no address")
-	for _, group := range []string{"billing", ""} {
-		for name, result := range map[string]error{"delivered": nil, "retrying": failed, "dead": outbox.Undeliverable(failed)} {
-			t.Run(fmt.Sprintf("%s in group %q", name, group), func(t *testing.T) {
-				t.Parallel()
-				db := pgtest.Database(t)
-				exec(t, db, addPublished, insert) // The subscriber skips the first event.
-				drainWith(t, db, group, "Placed", result)
-				if result != nil {
-					giveUpEvents(t, db)
-				}
-				mustGooseNew(t, db.URL, "down")
-			})
-		}
+	for name, result := range map[string]error{"delivered": nil, "retrying": failed, "dead": outbox.Undeliverable(failed)} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			exec(t, db, addPublished, insert) // The subscriber skips the first event.
+			drainWith(t, db, "Placed", result)
+			if result != nil {
+				giveUpEvents(t, db)
+			}
+			mustGooseNew(t, db.URL, "down")
+		})
 	}
 	t.Run("the backlog of a dropped type", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		drainWith(t, db, "billing", "Placed", nil)
+		drainWith(t, db, "Placed", nil)
 		exec(t, db, addPublished)
-		drainWith(t, db, "billing", "Paid", nil)
+		drainWith(t, db, "Paid", nil)
 		giveUpEvents(t, db)
 		mustGooseNew(t, db.URL, "down")
 	})

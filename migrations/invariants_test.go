@@ -42,7 +42,7 @@ func TestInvariants(t *testing.T) {
 		backToNull = "events.outbox: event 1 is published; published_at never goes back to NULL"
 		again      = "Insert a new event to send it again."
 		falls      = "events.outbox: retry_count of event 2 would fall from 3 to 2; it never falls"
-		leave      = "Set next_retry_at to retry an event, and leave retry_count."
+		leave      = "To retry an event, run outbox events retry or outbox dead retry."
 	)
 	t.Run("published_at never goes back to NULL", refused("UPDATE events.outbox SET published_at = NULL WHERE id = 1", backToNull, again))
 	t.Run("not in an upsert either", refused(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)

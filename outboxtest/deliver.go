@@ -161,22 +161,19 @@ func retryImmediately(t testing.TB) outbox.Middleware {
 	}
 }
 
-// hasWorkSQL reports whether the running subscribers of group $1 have work left. The unnamed group
-// has finished an event when published_at is set. A subscriber of a named group has finished it
-// when its bit in events.outbox_mark is set.
+// hasWorkSQL reports whether the running subscribers of group $1 have work left.
 //
 // rule:pending
 const hasWorkSQL = `
-SELECT $1 = '' AND EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity')
-    OR EXISTS (SELECT FROM events.outbox_scheduled WHERE due_at <= now())
+SELECT EXISTS (SELECT FROM events.outbox_scheduled WHERE due_at <= now())
     OR EXISTS (
         SELECT FROM events.outbox_subscriber s
         WHERE s.group_name = $1 AND s.missing_since IS NULL AND (
             s.walked IS NOT NULL
             OR EXISTS (SELECT FROM events.outbox_owed o WHERE o.subscriber = s.name AND o.next_retry_at < 'infinity')
-            OR $1 <> '' AND EXISTS (
+            OR EXISTS (
                 SELECT FROM events.outbox e LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
-                WHERE e.event_type LIKE ANY (s.patterns) AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1)))`
+                WHERE COALESCE(e.published_at, 'infinity') >= s.since AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1)))`
 
 // waitUntilIdle returns when every event is delivered or dead, or when the worker has stopped.
 func (g Group) waitUntilIdle(ctx context.Context, db *DB, settled, ended <-chan struct{}) error {

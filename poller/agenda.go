@@ -66,6 +66,9 @@ func (l *fetchLoop) choose() (readplan.Task, *reader, time.Time) {
 // planReader adds r's tasks to the agenda. A task that needs more queue capacity sets no timer,
 // because the loop is woken when settled events free some.
 func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
+	if r.Name == "" { // A worker without subscribers leaves all events to others.
+		return
+	}
 	if r.backfilling {
 		a.add(readplan.Preparing, r, r.prepareAt)
 		return

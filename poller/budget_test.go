@@ -13,10 +13,6 @@ import (
 // limit on memory must apply to the uncompressed size.
 func TestCompressedPayloadsKeepToTheBound(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testCompressedPayloadsKeepToTheBound)
-}
-
-func testCompressedPayloadsKeepToTheBound(t *testing.T, inGroup func(*Config)) {
 	const (
 		events = 30
 		page   = 1 << 20
@@ -43,7 +39,7 @@ func testCompressedPayloadsKeepToTheBound(t *testing.T, inGroup func(*Config)) {
 				// The limit has an allowance for each row of a page, which payloads can use too.
 				// With the default of 1,000 rows, that is room for two more of these events.
 				c.MaxBatchSize = 2 * events
-			}, inGroup)
+			})
 			b.adoptOutcomes()
 			b.run()
 			b.waitRows(events, delivered)

@@ -30,17 +30,13 @@ const (
 	never = time.Hour
 	// testGroup is the group of a poller, unless a test chooses another one.
 	testGroup = "billing"
-	// delivered is the condition for a row of events.outbox whose handler has succeeded. A named
-	// group also sets published_at on failed and held events.
+	// delivered is the condition for a row of events.outbox whose handler has succeeded. A
+	// replayed event keeps its published_at.
 	delivered = "published_at IS NOT NULL AND id NOT IN (SELECT outbox_id FROM events.outbox_owed)"
 )
 
-// inUnnamedGroup makes the subscriber a lone subscriber, which has its own fetch queries, and
-// stores its progress and failures in the event's row.
-func inUnnamedGroup(c *Config) { c.Group = "" }
-
-// inBothGroups runs a scenario in a named group and in the unnamed group, in parallel. The scenario
-// must pass inGroup to each of its pollers.
+// inBothGroups runs a scenario in a named group and in the unnamed group, whose locks and
+// subscriber names differ. The scenario must pass inGroup to each of its pollers.
 func inBothGroups(t *testing.T, scenario func(t *testing.T, inGroup func(*Config))) {
 	t.Helper()
 	for name, group := range map[string]string{"named": testGroup, "unnamed": ""} {
@@ -275,26 +271,22 @@ func (b *bundle) ownerLock() int32 {
 // makeFailuresDue makes all retries and dead letters due, without telling the poller.
 func (b *bundle) makeFailuresDue() {
 	b.t.Helper()
-	b.exec(`UPDATE events.outbox SET next_retry_at = now() WHERE id IN (SELECT id FROM events.outbox_failures)
-			AND next_retry_at IS NOT NULL;
-		UPDATE events.outbox_owed SET next_retry_at = now() WHERE outbox_id IN (SELECT id FROM events.outbox_failures)`)
+	b.exec("UPDATE events.outbox_owed SET next_retry_at = now() WHERE outbox_id IN (SELECT id FROM events.outbox_failures)")
 }
 
 // adoptOutcomes registers a named group, and gives it the outcomes that a test has written into the
 // columns of events.outbox. The group would ignore failures there. Call it before [bundle.run].
 func (b *bundle) adoptOutcomes() {
 	b.t.Helper()
-	if b.cfg.Group == "" {
-		return
-	}
 	name := b.subscriberName()
 	b.exec("INSERT INTO events.outbox_group VALUES ($1, 1)", b.cfg.Group)
-	b.exec("INSERT INTO events.outbox_subscriber (name, group_name, since, types) VALUES ($1, $2, '-infinity', '{*}')", name, b.cfg.Group)
+	b.exec("INSERT INTO events.outbox_subscriber (name, group_name, types) VALUES ($1, $2, '{*}')", name, b.cfg.Group)
 	b.exec(`INSERT INTO events.outbox_mark SELECT $1, id >> 10, bit_or(set_bit(0::bit(1024), (id & 1023)::int, 1))
 		FROM events.outbox WHERE published_at IS NOT NULL OR next_retry_at IS NOT NULL GROUP BY 2`, name)
 	b.exec(`INSERT INTO events.outbox_owed SELECT id, $1, aggregate_type, aggregate_id, false, retry_count, 'no', next_retry_at
 		FROM events.outbox WHERE next_retry_at IS NOT NULL`, name)
-	b.exec("UPDATE events.outbox SET published_at = now(), next_retry_at = NULL WHERE next_retry_at IS NOT NULL")
+	b.exec("UPDATE events.outbox SET next_retry_at = NULL WHERE next_retry_at IS NOT NULL")
+	b.exec("UPDATE events.outbox_subscriber SET since = '-infinity'") // This starts the mirror.
 }
 
 func (b *bundle) exec(sql string, args ...any) {

@@ -45,12 +45,12 @@ func newCursorModel(t *rapid.T) *cursorModel {
 		seen:      map[int64]bool{},
 		everSeen:  map[int64]bool{},
 		committed: map[int64]int{},
-		c:         cursor.New(1+uniform(3).Draw(t, "first page"), 6, true),
+		c:         cursor.New(1+uniform(3).Draw(t, "first page"), 6),
 	}
 }
 
 func (m *cursorModel) step() {
-	switch uniform(12).Draw(m.T, "step") {
+	switch uniform(11).Draw(m.T, "step") {
 	case 0:
 		return
 	case 1, 2:
@@ -62,8 +62,6 @@ func (m *cursorModel) step() {
 	case 4, 5, 6:
 		m.endTransaction(uniform(8).Draw(m.T, "roll back") == 7)
 	case 7:
-		m.publish()
-	case 8:
 		m.commitForeignID()
 	default:
 		m.fetch(true)
@@ -99,16 +97,6 @@ func (m *cursorModel) commit(tx *transaction) {
 		m.committed[r.id] = m.clock
 	}
 	m.db.commit(tx)
-}
-
-// publish marks some of the returned events as published, which hides them from later fetches.
-func (m *cursorModel) publish() {
-	for _, r := range m.db.visible(idrange.Span{First: 1, Last: math.MaxInt64}) {
-		if m.everSeen[r.id] && rapid.Bool().Draw(m.T, "publish") {
-			m.Logf("%d is published", r.id)
-			r.published = true
-		}
-	}
 }
 
 // commitForeignID commits a row whose id the sequence has not reached.

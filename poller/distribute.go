@@ -139,7 +139,6 @@ func (o *offer) flush() {
 // skip marks row as done for skippers, and reports whether the event was new to any of them.
 func (l *fetchLoop) skip(row *queue.Row, audience []int, skippers queue.Subscribers) (isNew bool) {
 	setUnwanted(row, audience)
-	l.resetAttempts(row)
 	return l.memory.Skip(row, skippers)
 }
 
@@ -156,14 +155,6 @@ func (l *fetchLoop) assign(r *reader, row *queue.Row, audience []int) {
 	row.Blocked = slices.Contains(row.BlockedFor, r.Name)
 	if !slices.Contains(audience, r.index) {
 		setUnwanted(row, audience)
-	}
-	l.resetAttempts(row)
-}
-
-// resetAttempts clears the count of a pending row if it belongs to another subscriber.
-func (l *fetchLoop) resetAttempts(row *queue.Row) {
-	if row.State == queue.Pending && !l.lone {
-		row.RetryCount = 0
 	}
 }
 

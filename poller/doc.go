@@ -48,11 +48,9 @@
 //
 //   - To settle an event is to commit its outcome. From fetch to settlement it is in flight.
 //   - A subscriber's bit, in events.outbox_mark, is set once it has processed the event.
-//   - To stamp an event is to set published_at, once all subscribers have marked it.
+//   - To stamp an event is to set published_at, once all subscribers have finished with it.
 //   - An owed row, in events.outbox_owed, is a retry, dead letter or replay of one subscriber.
 //   - To redrive an event is to make it due again, as an operator does with a dead letter.
-//   - A lone subscriber is the only subscriber of the unnamed group. Its outcomes go directly into
-//     the columns of events.outbox, so it needs no bits.
 //
 // # Files
 //

@@ -179,6 +179,9 @@ func (d *drain) tryComplete(loop *fetchLoop, now time.Time) bool {
 		return false
 	}
 	for _, r := range loop.readers {
+		if r.Name == "" { // The placeholder of a worker without subscribers reads nothing.
+			continue
+		}
 		due := r.retries.Next
 		if r.halted() {
 			d.result.Waiting = append(d.result.Waiting, loop.cfg.Subscribers[r.index])
@@ -212,6 +215,9 @@ const probeWindow = time.Second
 
 // busy reports whether the reader still has work that a drain must wait for.
 func (r *reader) busy() bool {
+	if r.Name == "" {
+		return false
+	}
 	// Handlers run concurrently. Read the stages in the order in which an event passes through
 	// them, so that none is missed.
 	next := r.lanes.StartAt()

@@ -135,7 +135,7 @@ func (s *simulation) checkDrained(d *drain, r *reader) {
 	for _, e := range s.db.records {
 		row := s.db.undelivered(r.Name, e)
 		switch {
-		case row == nil || row.State == queue.Dead || blocked[e.key]:
+		case row == nil || blocked[e.key]:
 		case row.State == queue.Waiting || d.postpones(r, e.id):
 			blocked[e.key] = s.db.blockOnFailure
 			if d.summary().NextDue.IsZero() {

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
@@ -20,7 +21,7 @@ import (
 func TestRetriesFindEveryDueRow(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		db := &modelDB{now: 1}
+		db := &modelDB{now: 1, program: roster.Program{Subscribers: []roster.Subscriber{{Name: "test"}}}}
 		tx := db.begin(aggregateKey(1))
 		for range 6 {
 			db.insertNext(tx, 1)
@@ -37,7 +38,7 @@ func TestRetriesFindEveryDueRow(t *testing.T) {
 				return // An event cannot fail again before its retry has been found.
 			}
 			o := queue.Outcome{
-				Row:    db.read(rec),
+				Row:    db.undelivered("test", rec),
 				Result: &dispatch.Outcome{Kind: dispatch.Retry, Delay: time.Duration(uniform(8).Draw(t, "delay")) * time.Microsecond},
 			}
 			s := db.settle([]queue.Outcome{o})[0]
@@ -47,7 +48,7 @@ func TestRetriesFindEveryDueRow(t *testing.T) {
 		scan := func() {
 			for r.Due(clock()) {
 				limit := 1 + uniform(3).Draw(t, "limit")
-				d, _ := db.Due(context.Background(), "", &r, queue.Known{}, limit)
+				d, _ := db.Due(context.Background(), "test", &r, queue.Known{}, limit)
 				for _, found := range d.Rows {
 					delete(failed, found.ID)
 				}

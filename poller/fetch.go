@@ -265,7 +265,7 @@ func (l *fetchLoop) readPage(ctx context.Context, readers []*reader, req fetch.R
 	for havePage := false; ; havePage = true {
 		var blockable []string
 		failures := slices.DeleteFunc(slices.Concat(page.LateRows, page.Rows), func(e *queue.Row) bool {
-			return !hasFailed(e) && len(e.BlockedFor) == 0
+			return !e.Owed && len(e.BlockedFor) == 0
 		})
 		for _, r := range readers {
 			if page.Retried {

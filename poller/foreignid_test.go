@@ -12,17 +12,13 @@ import (
 // Events that are inserted with explicit ids, below or above the sequence, must be delivered too.
 func TestChosenIDsAreDelivered(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testChosenIDsAreDelivered)
-}
-
-func testChosenIDsAreDelivered(t *testing.T, inGroup func(*Config)) {
 	db := pgtest.Database(t)
 	b := prepare(t, db, nil, func(c *Config) {
 		// Use limits so small that the events do not fit into memory at once.
 		c.laneCap = 2
 		c.BatchSize = 3
 		c.MaxBatchSize = 3
-	}, inGroup)
+	})
 	insertIDs := func(from, to int64) {
 		b.exec(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
 			SELECT i, 'thing', $1, 'Happened', '{}' FROM generate_series($2::bigint, $3) i`, aggregateID(1), from, to)
@@ -47,10 +43,6 @@ func testChosenIDsAreDelivered(t *testing.T, inGroup func(*Config)) {
 // do so even if other ids are above the sequence, or the sequence is nearly exhausted.
 func TestSweepReachesWhatNothingElseDoes(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testSweepReachesWhatNothingElseDoes)
-}
-
-func testSweepReachesWhatNothingElseDoes(t *testing.T, inGroup func(*Config)) {
 	for name, statement := range map[string]string{
 		"a dead letter above the sequence": `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, retry_count, next_retry_at)
 			VALUES (1001, 'thing', gen_random_uuid(), 'Happened', '{}', 10, 'infinity')`,
@@ -61,7 +53,7 @@ func testSweepReachesWhatNothingElseDoes(t *testing.T, inGroup func(*Config)) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			b := prepare(t, db, nil, inGroup)
+			b := prepare(t, db, nil)
 			b.exec(statement)
 			b.adoptOutcomes()
 			insertMany(t, db.Pool, 5, 2) // Insert before the start, since nothing wakes the worker.
@@ -82,12 +74,8 @@ func testSweepReachesWhatNothingElseDoes(t *testing.T, inGroup func(*Config)) {
 // it is made due without a notification.
 func TestRetryAboveTheSequenceIsFound(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testRetryAboveTheSequenceIsFound)
-}
-
-func testRetryAboveTheSequenceIsFound(t *testing.T, inGroup func(*Config)) {
 	db := pgtest.Database(t)
-	b := prepare(t, db, nil, inGroup)
+	b := prepare(t, db, nil)
 	b.exec(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, retry_count, next_retry_at)
 		VALUES (1001, 'thing', gen_random_uuid(), 'Happened', '{}', 1, now() + interval '1 day')`)
 	b.adoptOutcomes()

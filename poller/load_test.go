@@ -24,11 +24,10 @@ func (m *queryCountingDB) Reload(
 	ctx context.Context,
 	s roster.Subscriber,
 	lanes []queue.Reload,
-	watermark int64,
 	perLane, maxBytes int,
 ) ([]fetch.Reloaded, error) {
 	m.reloads++
-	return m.modelDB.Reload(ctx, s, lanes, watermark, perLane, maxBytes)
+	return m.modelDB.Reload(ctx, s, lanes, perLane, maxBytes)
 }
 
 func (m *queryCountingDB) ByID(
@@ -110,28 +109,14 @@ func TestBatchDrainReloadsNothing(t *testing.T) {
 
 func TestLateCommitsComeWithThePage(t *testing.T) {
 	t.Parallel()
-	for name, arrange := range map[string]func(cfg *Config, db *modelDB) (mine partition.Set){
-		"a named group": func(*Config, *modelDB) partition.Set { return partition.All },
-		"a lone subscriber": func(cfg *Config, _ *modelDB) partition.Set {
-			inUnnamedGroup(cfg)
-			return partition.All
-		},
-		"a replica": func(*Config, *modelDB) partition.Set {
-			return partition.All.Without(1 << partition.Of(aggregateKey(2).ID))
-		},
-		"beside a lone subscriber's dead letter": func(cfg *Config, db *modelDB) partition.Set {
-			inUnnamedGroup(cfg)
-			db.commit(db.beginWithEvent(9))
-			db.record(1).retryAt = deadLetter
-			return partition.All
-		},
+	for name, mine := range map[string]partition.Set{
+		"the only worker": partition.All,
+		"a replica":       partition.All.Without(1 << partition.Of(aggregateKey(2).ID)),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg := smallPages
 			db := &queryCountingDB{modelDB: &modelDB{blockOnFailure: true, now: 1}}
-			mine := arrange(&cfg, db.modelDB)
-			loop := newTestLoop(t, db, cfg)
+			loop := newTestLoop(t, db, smallPages)
 			loop.held.locked = mine
 			loop.applyPartitions()
 			first := db.beginWithEvent(1)
@@ -157,8 +142,8 @@ func TestLateCommitsComeWithThePage(t *testing.T) {
 	}
 }
 
-// A reload can deliver an event in a gap below the cursor before a fetch sees it. A named group's
-// fetches also return processed rows, so writing the outcome must close that gap.
+// A reload can deliver an event in a gap below the cursor before a fetch sees it. Fetches also
+// return processed rows, so writing the outcome must close that gap.
 func TestReloadedLateCommitComesOnce(t *testing.T) {
 	t.Parallel()
 	db := &modelDB{blockOnFailure: true, now: 1}

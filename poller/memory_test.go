@@ -32,12 +32,12 @@ func TestLoopSurvivesFailovers(t *testing.T) {
 		owed := cloneAll(s.db.owed)
 		lastValue := s.db.lastValue
 		fate := maps.Clone(s.lastOutcome)
-		returning := s.db.absentee
+		backfilling := s.db.backfilling
 		closed := maps.Clone(s.db.closed)
 		steps()
 
 		s.Log("failover")
-		s.db.absentee = returning
+		s.db.backfilling = backfilling
 		s.db.closed = closed
 		s.db.records = records
 		s.db.owed = owed
@@ -60,15 +60,13 @@ func TestLoopSurvivesFailovers(t *testing.T) {
 // have a later event in flight, whose settlement must not let the lane resume ahead of them.
 func TestLaneResumesAtItsFirstLostEvent(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, func(t *testing.T, inGroup func(*Config)) {
-		rapid.Check(t, func(t *rapid.T) { resumeAfterLostMarks(t, smallPagesIn(inGroup)) })
-	})
+	rapid.Check(t, resumeAfterLostMarks)
 }
 
-func resumeAfterLostMarks(t *rapid.T, cfg Config) {
+func resumeAfterLostMarks(t *rapid.T) {
 	const events = 40
 	db := &modelDB{blockOnFailure: true, now: 1}
-	loop := newTestLoop(t, db, cfg)
+	loop := newTestLoop(t, db, smallPages)
 	inFlight := rapid.Int64Range(2, events-1).Draw(t, "in flight")
 	firstLost := rapid.Int64Range(1, inFlight).Draw(t, "first lost")
 	othersFrom := rapid.Int64Range(1, firstLost).Draw(t, "other aggregates from")

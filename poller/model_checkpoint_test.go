@@ -32,11 +32,6 @@ func (db *modelDB) inCheckpoint(subscriber string, id int64) bool {
 	return !slices.ContainsFunc(db.closed[subscriber], func(c idrange.Span) bool { return c.First <= id && id <= c.Last })
 }
 
-// unmarked reports whether the SQL function events.outbox_scan would return r as unprocessed.
-func (db *modelDB) unmarked(subscriber string, r *record) bool {
-	return !db.marked(r, subscriber) && db.state(r) != queue.Dead
-}
-
 // advanceCheckpoint removes the processed ids from the subscriber's checkpoint. It stops below the
 // lowest id that could still be committed.
 func (db *modelDB) advanceCheckpoint(subscriber string) {
@@ -53,7 +48,7 @@ func (db *modelDB) advanceCheckpoint(subscriber string) {
 			break
 		}
 		last := r.id
-		if db.unmarked(subscriber, r) {
+		if !db.marked(r, subscriber) {
 			last--
 		}
 		if first <= last {
@@ -85,7 +80,7 @@ func (db *modelDB) sweepOutside(subscriber string) {
 	for _, r := range db.records {
 		closed := db.closed[subscriber]
 		i := slices.IndexFunc(closed, func(c idrange.Span) bool { return c.First <= r.id && r.id <= c.Last })
-		if i >= 0 && db.unmarked(subscriber, r) {
+		if i >= 0 && !db.marked(r, subscriber) {
 			closed = slices.Replace(closed, i, i+1, idrange.Span{First: closed[i].First, Last: r.id - 1}, idrange.Span{First: r.id + 1, Last: closed[i].Last})
 			db.closed[subscriber] = slices.DeleteFunc(closed, func(c idrange.Span) bool { return c.First > c.Last })
 		}
@@ -107,13 +102,9 @@ func (db *modelDB) Sweep(_ context.Context, req fetch.SweepRequest) (fetch.Slice
 		if !db.inCheckpoint(subscriber, r.id) {
 			continue
 		}
-		state := db.state(r)
-		found := fetch.Unmarked{ID: r.id, Aggregate: r.key, Type: r.eventType, Retry: state == queue.Due}
-		waits := db.blocked(subscriber, r.key, r.id) || !found.Retry && db.mustWait(subscriber, r)
-		deliverable := state <= queue.Due && !db.marked(r, subscriber) && !waits
-		omitted := knows(req.Known, r.key, r.id) || found.Retry && req.SkipRetries
-		if deliverable && !omitted && !db.inOtherPartition(r.key) {
-			slice.Events = append(slice.Events, found)
+		deliverable := !db.marked(r, subscriber) && !db.mustWait(subscriber, r)
+		if deliverable && !knows(req.Known, r.key, r.id) && !db.inOtherPartition(r.key) {
+			slice.Events = append(slice.Events, fetch.Unmarked{ID: r.id, Aggregate: r.key, Type: r.eventType})
 		}
 		limit--
 		if limit == 0 && r.id < req.UpTo {

@@ -68,11 +68,9 @@ func (db *modelDB) bit(subscriber string) uint8 {
 	return 1 << max(0, db.index(subscriber))
 }
 
-func (db *modelDB) named() bool { return db.program.Group != "" }
-
 // marked reports whether r counts as processed by the subscriber. It can still have an owed row.
 func (db *modelDB) marked(r *record, subscriber string) bool {
-	return r.published && !db.named() || r.predatesGroup || r.bits&db.bit(subscriber) != 0
+	return r.predatesGroup || r.bits&db.bit(subscriber) != 0
 }
 
 func (db *modelDB) wants(subscriber string, r *record) bool {
@@ -94,13 +92,8 @@ func (db *modelDB) unread(subscriber string, after int64) fetch.Unread {
 			continue
 		}
 		passed := max(after, open.First-1)
-		useBits := db.named() // The unnamed group ignores bits before the first unpublished event.
 		for _, r := range db.records {
-			if r.id <= passed || r.id > open.Last {
-				continue
-			}
-			useBits = useBits || !r.published
-			if !useBits || r.bits&db.bit(subscriber) == 0 {
+			if r.id <= passed || r.id > open.Last || r.bits&db.bit(subscriber) == 0 {
 				continue
 			}
 			if r.id > passed+1 {
@@ -167,17 +160,16 @@ func (db *modelDB) replayed(subscriber string, key queue.Aggregate, after int64)
 	return list
 }
 
-// Backfill creates the owed rows for events that were published while the subscriber was absent,
-// one per call.
+// Backfill sets the bits of the events that were published before the subscriber existed, one per
+// call.
 func (db *modelDB) Backfill(_ context.Context, subscriber string, _ int) (eventsdb.WalkRow, bool, error) {
 	for _, r := range db.records {
-		if db.absentee == subscriber && r.published && r.bits&db.bit(subscriber) == 0 && db.wants(subscriber, r) {
-			db.ensureOwed(r, subscriber)
+		if r.predatesGroup && r.bits&db.bit(subscriber) == 0 {
 			r.bits |= db.bit(subscriber)
 			return eventsdb.WalkRow{Reached: r.id}, true, nil
 		}
 	}
-	db.absentee = ""
+	db.backfilling = ""
 	return eventsdb.WalkRow{Ended: true}, true, nil
 }
 
@@ -188,23 +180,15 @@ func (db *modelDB) States(context.Context, []int32) (fetch.States, error) {
 			Name:     sub.Name,
 			Erasures: db.erasures,
 			Paused:   slices.Contains(db.pausedNames, sub.Name),
-			Walking:  db.absentee == sub.Name,
+			Walking:  db.backfilling == sub.Name,
 			CaughtUp: db.caughtUp(sub.Name),
 		}
-		s.Since.Timestamptz = timestamp(deadLetter)
-		if db.named() {
-			s.Since.Timestamptz = timestamp(1)
-		}
+		s.Since.Timestamptz = timestamp(1)
 		var times []int64
 		for _, d := range db.owed {
 			if d.subscriber == sub.Name {
 				times = append(times, d.retryAt)
 				s.Onward = s.Onward || d.onward && d.live() && !db.inOtherPartition(d.key)
-			}
-		}
-		for _, r := range db.records {
-			if !r.published && db.state(r) != queue.Pending {
-				times = append(times, r.retryAt)
 			}
 		}
 		if len(times) > 0 {
@@ -248,7 +232,7 @@ func (db *modelDB) settleOwed(p eventsdb.SettleParams) (written []eventsdb.Settl
 			continue
 		case plain && d.retryCount == p.OldCounts[i]:
 		case d != nil,
-			(name == "" || db.program.Lone()) && r.published,
+			name == "" && r.published,
 			name != "" && r.bits&db.bit(name) != 0:
 			continue
 		}
@@ -278,12 +262,13 @@ func (db *modelDB) settleOwed(p eventsdb.SettleParams) (written []eventsdb.Settl
 }
 
 // stamp models the query Stamp for the whole table. It marks an event as published once all
-// interested subscribers have processed it.
+// interested subscribers have processed it, and it has no owed row.
 func (db *modelDB) stamp() {
 	for _, r := range db.records {
 		pendingFor := func(name string) bool {
-			return r.bits&db.bit(name) == 0 && (db.wants(name, r) || r.retryAt != noRetry)
+			return r.bits&db.bit(name) == 0 && db.wants(name, r)
 		}
-		r.published = r.published || r.bits != 0 && !slices.ContainsFunc(db.program.Names(), pendingFor)
+		owed := slices.ContainsFunc(db.owed, func(d *owedRow) bool { return d.id == r.id })
+		r.published = r.published || r.bits != 0 && !owed && !slices.ContainsFunc(db.program.Names(), pendingFor)
 	}
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/idrange"
-	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/cursor"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/partition"
@@ -39,7 +38,7 @@ type modelDB struct {
 	redrives        int  // how many dead letters have become retries
 	program         roster.Program
 	owed            []*owedRow // events.outbox_owed, in id order
-	absentee        string     // a subscriber that was absent, and needs a backfill
+	backfilling     string     // the subscriber whose backfill has yet to end
 	largeLimits     bool       // disables the small limits of modelDB.limit
 	// closed holds, per subscriber, the id ranges that are recorded as fully processed (those
 	// outside its checkpoint), in ascending order.
@@ -60,19 +59,15 @@ type record struct {
 	id            int64
 	key           queue.Aggregate
 	payload       json.RawMessage
-	retryCount    int32
-	retryAt       int64 // microseconds, noRetry or deadLetter
 	published     bool
-	predatesGroup bool  // published before the subscribers of a named group existed
+	predatesGroup bool  // published before the subscribers existed
 	bits          uint8 // the subscribers that have processed it; see modelDB.bit
 	eventType     string
 	occurredAt    int64 // the failover count at insertion, which tells reused ids apart
 }
 
-const (
-	noRetry    = math.MinInt64 // next_retry_at is NULL
-	deadLetter = math.MaxInt64
-)
+// deadLetter is the time of a retry that never becomes due.
+const deadLetter = math.MaxInt64
 
 // transaction is a publisher's open transaction.
 type transaction struct {
@@ -116,7 +111,6 @@ func (db *modelDB) insert(tx *transaction, id int64, size int) {
 		id:         id,
 		key:        tx.key,
 		payload:    make(json.RawMessage, size),
-		retryAt:    noRetry,
 		eventType:  "Happened",
 		occurredAt: db.failovers,
 	})
@@ -158,25 +152,20 @@ func (db *modelDB) record(id int64) *record {
 	return db.records[i]
 }
 
-func (db *modelDB) state(r *record) queue.State {
-	switch {
-	case r.retryAt == noRetry || db.named():
-		return queue.Pending
-	case r.retryAt <= db.now:
-		return queue.Due
-	case r.retryAt < deadLetter:
-		return queue.Waiting
-	default:
-		return queue.Dead
-	}
-}
-
 // blocked reports whether an event of the aggregate before id awaits a retry or a replay.
 func (db *modelDB) blocked(subscriber string, key queue.Aggregate, id int64) bool {
-	return db.blockOnFailure && slices.ContainsFunc(db.records, func(b *record) bool {
-		s := db.state(b)
-		return b.key == key && b.id < id && (db.findOwed(b.id, subscriber).live() || (s == queue.Due || s == queue.Waiting) && !db.marked(b, subscriber))
-	})
+	first := db.firstBlocker(subscriber, key)
+	return first != nil && first.id < id
+}
+
+// firstBlocker returns the first owed row that blocks the aggregate's later events, or nil.
+func (db *modelDB) firstBlocker(subscriber string, key queue.Aggregate) *owedRow {
+	for _, d := range db.owed {
+		if db.blockOnFailure && d.subscriber == subscriber && d.key == key && d.live() {
+			return d
+		}
+	}
+	return nil
 }
 
 // mustWait reports whether a fetch must flag r as blocked, so that only a reload delivers it.
@@ -184,11 +173,11 @@ func (db *modelDB) mustWait(subscriber string, r *record) bool {
 	return db.blocked(subscriber, r.key, r.id) || db.blockOnFailure && db.findOwed(r.id, subscriber).live()
 }
 
-// visible returns the rows in spans that the group reads. The unnamed group skips published rows.
+// visible returns the committed rows in spans.
 func (db *modelDB) visible(spans ...idrange.Span) (list []*record) {
 	for _, s := range spans {
 		for _, r := range db.records {
-			if (!r.published || db.named()) && r.id >= s.First && r.id <= s.Last {
+			if r.id >= s.First && r.id <= s.Last {
 				list = append(list, r)
 			}
 		}
@@ -204,8 +193,6 @@ func (db *modelDB) read(r *record, blockable ...string) *queue.Row {
 		ID:         r.id,
 		Aggregate:  r.key,
 		EventType:  r.eventType,
-		RetryCount: r.retryCount,
-		State:      db.state(r),
 		OccurredAt: timestamp(r.occurredAt),
 	}
 	if r.predatesGroup {
@@ -222,9 +209,9 @@ func (db *modelDB) read(r *record, blockable ...string) *queue.Row {
 	return found
 }
 
-// payload returns r's payload. For a named group, it returns nil if none of readers wants r.
+// payload returns r's payload, or nil if none of readers wants r.
 func (db *modelDB) payload(r *record, readers ...roster.Subscriber) json.RawMessage {
-	if db.named() && !slices.ContainsFunc(readers, func(s roster.Subscriber) bool { return db.wants(s.Name, r) }) {
+	if !slices.ContainsFunc(readers, func(s roster.Subscriber) bool { return db.wants(s.Name, r) }) {
 		return nil
 	}
 	return r.payload
@@ -275,14 +262,10 @@ func (db *modelDB) ByID(
 
 func firstOf[T any](list []T, n int) []T { return list[:min(n, len(list))] }
 
-// maxReloadSkip is the number of ids that a reload may skip. The real query allows 100,000.
-const maxReloadSkip = 5
-
 func (db *modelDB) Reload(
 	_ context.Context,
 	s roster.Subscriber,
 	lanes []queue.Reload,
-	watermark int64,
 	perLane, maxBytes int,
 ) ([]fetch.Reloaded, error) {
 	results := make([]fetch.Reloaded, len(lanes))
@@ -304,7 +287,7 @@ func (db *modelDB) Reload(
 			}
 			if scanned == perLane+db.limit(2) && len(results[i].Rows) < perLane {
 				results[i].Rows = append(results[i].Rows, &queue.Row{
-					ID:        db.resumeID(s.Name, r, watermark),
+					ID:        min(r.id, math.MaxInt64-1) + 1,
 					Aggregate: l.Key,
 					State:     queue.Continuation,
 				})
@@ -313,42 +296,23 @@ func (db *modelDB) Reload(
 		}
 		results[i].Blocked = len(results[i].Rows) > 0 && db.blocked(s.Name, l.Key, l.From)
 		if len(results[i].Rows) > 0 {
-			results[i].Blocker = db.blocker(s.Name, l)
+			results[i].Blocker = l.From
+		}
+		if results[i].Blocked {
+			results[i].Blocker = db.firstBlocker(s.Name, l.Key).id
 		}
 	}
 	return results, nil
 }
 
-// blocker returns the event that keeps a reload from being used, or else the reload's first id. An
-// owed event precedes one whose own row is in retry.
-func (db *modelDB) blocker(subscriber string, l queue.Reload) int64 {
-	if !db.blocked(subscriber, l.Key, l.From) {
-		return l.From
-	}
-	for _, d := range db.owed {
-		if d.subscriber == subscriber && d.key == l.Key && d.id < l.From && d.live() {
-			return d.id
-		}
-	}
-	first := slices.IndexFunc(db.records, func(r *record) bool { return r.key == l.Key && db.blocked(subscriber, l.Key, r.id+1) })
-	return db.records[first].id
-}
-
 // lastToReload returns the highest id that a reload may read. If the first event that blocks the
-// aggregate is a retry, the reload stops there. Otherwise there is no limit. That event is looked
-// up in events.outbox_owed first, and then in events.outbox.
+// aggregate is a retry, the reload stops there. Otherwise there is no limit.
 func (db *modelDB) lastToReload(subscriber string, l queue.Reload) int64 {
-	owed := slices.IndexFunc(db.records, func(r *record) bool { return r.key == l.Key && db.findOwed(r.id, subscriber).live() })
-	first := owed
-	if owed < 0 {
-		first = slices.IndexFunc(db.records, func(r *record) bool {
-			return r.key == l.Key && (db.state(r) == queue.Due || db.state(r) == queue.Waiting) && !db.marked(r, subscriber)
-		})
-	}
-	if !db.blockOnFailure || first < 0 || db.records[first].id < l.From || db.undelivered(subscriber, db.records[first]).State == queue.Pending {
+	first := db.firstBlocker(subscriber, l.Key)
+	if first == nil || first.id < l.From || db.undelivered(subscriber, db.record(first.id)).State == queue.Pending {
 		return math.MaxInt64
 	}
-	return db.records[first].id
+	return first.id
 }
 
 // undelivered returns r as a reload would read it, or nil if the subscriber is done with r.
@@ -374,42 +338,19 @@ func (db *modelDB) undelivered(subscriber string, r *record) *queue.Row {
 	return found
 }
 
-// resumeID returns the id at which an unfinished reload continues. after is the last record that
-// the reload has scanned.
-func (db *modelDB) resumeID(subscriber string, after *record, watermark int64) int64 {
-	if db.named() {
-		return min(after.id, math.MaxInt64-1) + 1
-	}
-	upTo := min(min(after.id, math.MaxInt64-maxReloadSkip)+maxReloadSkip, min(max(after.id, watermark), math.MaxInt64-1)+1)
-	for _, r := range db.records {
-		if r.id > after.id && (!r.published || r.key == after.key && db.findOwed(r.id, subscriber).live()) {
-			return min(r.id, upTo)
-		}
-	}
-	return upTo
-}
-
 func (db *modelDB) Due(
 	_ context.Context, subscriber string, at *readplan.Retries, known queue.Known, limit int,
 ) (d readplan.DuePage, err error) {
 	var next nextRetry
-	add := func(r *record, replayed bool) {
+	for _, o := range db.owed {
 		switch {
-		case r.retryAt == noRetry:
-		case r.retryAt == deadLetter:
+		case o.subscriber != subscriber:
+		case o.retryAt == deadLetter:
 			d.HasDead = true
-		case r.retryAt > db.now:
-			next.add(db, r.key, r.retryAt)
-		case db.after(at, r):
-			d.Rows = append(d.Rows, readplan.Due{ID: r.id, Aggregate: r.key, At: timestamp(r.retryAt), Replayed: replayed})
-		}
-	}
-	for _, r := range db.records {
-		if !r.published && !db.named() {
-			add(r, false)
-		}
-		if o := db.findOwed(r.id, subscriber); o != nil {
-			add(&record{id: r.id, key: r.key, retryAt: o.retryAt}, !o.failed)
+		case o.retryAt > db.now:
+			next.add(db, o.key, o.retryAt)
+		case db.after(at, o):
+			d.Rows = append(d.Rows, readplan.Due{ID: o.id, Aggregate: o.key, At: timestamp(o.retryAt), Replayed: !o.failed})
 		}
 	}
 	slices.SortStableFunc(d.Rows, func(a, b readplan.Due) int { return a.At.Time.Compare(b.At.Time) })
@@ -447,7 +388,7 @@ func (n *nextRetry) in(db *modelDB) (time.Duration, bool) {
 }
 
 // after reports whether r sorts after the position of the retry scan.
-func (db *modelDB) after(at *readplan.Retries, r *record) bool {
+func (db *modelDB) after(at *readplan.Retries, r *owedRow) bool {
 	if at.AfterTime.InfinityModifier == pgtype.NegativeInfinity {
 		return true
 	}
@@ -507,43 +448,16 @@ func (db *modelDB) settle(batch []queue.Outcome) []queue.Settlement {
 	for _, o := range batch {
 		lost[o.Row] = db.lossOf(o.Row)
 	}
-	m := settle.PlanWrites(batch, settle.Rules{
-		Subscribers: append(db.program.Names(), "only"),
-		Columns:     db.program.Lone(),
-		Lost:        lost,
-	})
+	m := settle.PlanWrites(batch, settle.Rules{Subscribers: db.program.Names(), Lost: lost})
 	m.Owed = db.settleOwed(m.Settle)
-	for _, id := range m.Published {
-		if r := db.record(id); r != nil {
-			r.published = true
-		}
-	}
-	for i, id := range m.Retries.Ids {
-		if r := db.record(id); r != nil && !r.published && r.retryCount == m.Retries.RetryCounts[i] {
-			r.retryCount = m.Retries.NewCounts[i]
-			r.retryAt = db.now + m.Retries.DelaysUs[i]
-			m.Retried = append(m.Retried, eventsdb.MarkRetryBatchRow{ID: id, NextRetryAt: timestamp(r.retryAt)})
-		}
-	}
-	for i, id := range m.Dead.Ids {
-		if r := db.record(id); r != nil && !r.published && r.retryCount == m.Dead.RetryCounts[i] {
-			r.retryCount = max(r.retryCount+1, 10)
-			r.retryAt = deadLetter
-			m.DeadIDs = append(m.DeadIDs, id)
-		}
-	}
 	return m.Settlements(time.Now())
 }
 
 func timestamp(us int64) pgtype.Timestamptz {
-	switch us {
-	case noRetry:
-		return pgtype.Timestamptz{}
-	case deadLetter:
+	if us == deadLetter {
 		return pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.Infinity}
-	default:
-		return pgtype.Timestamptz{Valid: true, Time: time.UnixMicro(us)}
 	}
+	return pgtype.Timestamptz{Valid: true, Time: time.UnixMicro(us)}
 }
 
 func (db *modelDB) SetPartitions(mine partition.Set) { db.others = partition.All.Without(mine) }

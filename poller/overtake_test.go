@@ -57,7 +57,7 @@ func TestLiveWorkOvertakesAReplay(t *testing.T) {
 		for name, work := range works {
 			t.Run(kind+"/"+name, func(t *testing.T) {
 				t.Parallel()
-				inBothGroups(t, func(t *testing.T, inGroup func(*Config)) { newLongReplay(t, statement, inGroup).check(work) })
+				newLongReplay(t, statement).check(work)
 			})
 		}
 	}
@@ -73,7 +73,7 @@ type longReplay struct {
 	release func() // lets all further calls succeed
 }
 
-func newLongReplay(t *testing.T, statement string, inGroup func(*Config)) *longReplay {
+func newLongReplay(t *testing.T, statement string) *longReplay {
 	db := pgtest.Database(t)
 	insertMany(t, db.Pool, replayedEvents/replayedAggregates, replayedAggregates)
 	s := &longReplay{db: db, calls: make(chan *event.Event, 2*replayedEvents), results: make(chan error)}
@@ -82,7 +82,7 @@ func newLongReplay(t *testing.T, statement string, inGroup func(*Config)) *longR
 		s.calls <- e
 		return <-s.results
 	}
-	s.bundle = prepare(t, db, handle, inGroup, func(c *Config) {
+	s.bundle = prepare(t, db, handle, func(c *Config) {
 		c.Concurrency = 1
 		c.BatchSize = 16
 		c.MaxBatchSize = 16
@@ -113,7 +113,7 @@ func (s *longReplay) publish(aggregate int) int64 {
 func (s *longReplay) check(work liveWork) {
 	id, aggregate := work(s)
 	s.waitInFlight(func(row *queue.Row) bool {
-		return row.Aggregate.ID == aggregateID(aggregate) && (row.Owed || row.State == queue.Due)
+		return row.Aggregate.ID == aggregateID(aggregate) && row.Owed
 	})
 	s.release()
 	s.waitRows(replayedEvents+1, delivered)

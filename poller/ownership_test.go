@@ -16,23 +16,9 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-func TestOwnership(t *testing.T) {
+func TestStandbyTakesOverFromAWorkerThatStops(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testOwnership)
-}
-
-func testOwnership(t *testing.T, inGroup func(*Config)) {
-	t.Run("a worker that has started knows that it is the owner", func(t *testing.T) {
-		t.Parallel()
-		for range 10 { // Each worker has a database of its own.
-			if b := start(t, pgtest.Database(t), nil, inGroup); !b.isOwner() {
-				t.Fatal("Owner() = false after the start, want true: there is no other worker")
-			}
-		}
-	})
-
-	t.Run("one worker fetches, and a standby takes over from one that stops", func(t *testing.T) {
-		t.Parallel()
+	inBothGroups(t, func(t *testing.T, inGroup func(*Config)) {
 		db := pgtest.Database(t)
 		first := start(t, db, nil, inGroup)
 		second := start(t, db, nil, inGroup)
@@ -58,13 +44,25 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 		insert(t, db.Pool, 1)
 		second.waitCalls(1)
 	})
+}
+
+func TestOwnership(t *testing.T) {
+	t.Parallel()
+	t.Run("a worker that has started knows that it is the owner", func(t *testing.T) {
+		t.Parallel()
+		for range 10 { // Each worker has a database of its own.
+			if b := start(t, pgtest.Database(t), nil); !b.isOwner() {
+				t.Fatal("Owner() = false after the start, want true: there is no other worker")
+			}
+		}
+	})
 
 	t.Run("a worker whose session is killed owns again and repeats nothing that it still holds", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 3, 1)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
 		b.waitCalls(1)
 		b.killOwner()
 		b.wait("ownership to be lost", func() bool { return strings.Contains(b.log.String(), "owner_lost") })
@@ -82,7 +80,7 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 10, 4)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
 		b.waitCalls(4)
 		lock, pid := b.fetchUnderLock(db)
 		b.exec("SELECT pg_cancel_backend($1)", pid)
@@ -109,7 +107,7 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 2, 1)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
 		b.waitCalls(1)
 		b.exec(replaceTable)
 		other, err := eventsdb.New(db.Connect(t)).TryOwn(t.Context(), b.ownerLock())
@@ -140,7 +138,7 @@ func testOwnership(t *testing.T, inGroup func(*Config)) {
 				}
 				return direct(ctx)
 			}
-		}, inGroup)
+		})
 		b.run()
 		insert(t, db.Pool, 1)
 		b.Wake()
@@ -173,7 +171,9 @@ func testInspect(t *testing.T, inGroup func(*Config)) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		b := prepare(t, db, nil, inGroup)
-		b.adoptOutcomes() // The group needs a number for its lock.
+		if b.cfg.Group != "" {
+			b.adoptOutcomes() // The group needs a number for its lock.
+		}
 		holder := db.Connect(t)
 		if _, err := holder.Exec(t.Context(), "SELECT set_config('application_name', 'left in a pooler', false), pg_advisory_lock($1, 0)", b.ownerLock()); err != nil {
 			t.Fatal(err)
@@ -205,17 +205,13 @@ func (b *bundle) killOwner() {
 
 func TestOutages(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testOutages)
-}
-
-func testOutages(t *testing.T, inGroup func(*Config)) {
 	t.Run("a crash of the database in the middle of a drain loses nothing", func(t *testing.T) {
 		t.Parallel()
 		server := pgtest.Cluster(t)
 		db := pgtest.DatabaseOn(t, server)
 		const n = 5000
 		insertMany(t, db.Pool, n/50, 50)
-		b := start(t, db, func(context.Context, *event.Event) error { time.Sleep(100 * time.Microsecond); return nil }, inGroup)
+		b := start(t, db, func(context.Context, *event.Event) error { time.Sleep(100 * time.Microsecond); return nil })
 		for i := range 3 {
 			b.waitCalls((i + 1) * n / 5)
 			if err := server.Restart(t.Context(), "immediate"); err != nil {
@@ -248,15 +244,9 @@ func testOutages(t *testing.T, inGroup func(*Config)) {
 				return errHandler
 			}
 			return nil
-		}, inGroup)
+		})
 		b.waitRows(199, delivered)
-		if b.cfg.Group == "" { // Only a lone subscriber's outcome needs the event's row.
-			b.wait("the cause to be noted", func() bool {
-				return strings.Contains(fmt.Sprint(b.Stats().SettleCause), "event 7: locked by another session")
-			})
-		} else {
-			b.waitRows(1, "id = 7 AND EXISTS (SELECT FROM events.outbox_bit('"+b.subscriberName()+"', 7))")
-		}
+		b.waitRows(1, "id = 7 AND EXISTS (SELECT FROM events.outbox_bit('"+b.subscriberName()+"', 7))")
 		b.waitFailures(0, "true")
 		commit(t, open)
 		b.waitRows(200, delivered)
@@ -270,7 +260,7 @@ func testOutages(t *testing.T, inGroup func(*Config)) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 5, 4)
-		b := prepare(t, db, nil, inGroup)
+		b := prepare(t, db, nil)
 		lock := begin(t, db)
 		// This lock mode blocks writes but allows reads.
 		if _, err := lock.Exec(t.Context(), "LOCK TABLE events.outbox IN EXCLUSIVE MODE"); err != nil {

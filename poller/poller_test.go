@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"runtime"
 	"slices"
 	"strings"
@@ -14,19 +15,16 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
 func TestDelivery(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testDelivery)
-}
-
-func testDelivery(t *testing.T, inGroup func(*Config)) {
 	t.Run("events that are there before the worker starts are delivered and marked", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 3, 2)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		b.waitCalls(6)
 		b.waitRows(6, delivered)
 	})
@@ -34,7 +32,7 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 	t.Run("an event committed later is delivered on its wake", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		for i := range 5 {
 			id := insert(t, db.Pool, 1)
 			b.Wake()
@@ -55,7 +53,7 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 				runtime.Goexit()
 			}
 			return nil
-		}, func(c *Config) { c.Concurrency = 1 }, inGroup)
+		}, func(c *Config) { c.Concurrency = 1 })
 		b.waitRows(3, delivered)
 		if n := len(b.seen()); n != 5 {
 			t.Errorf("%d calls, want 5", n)
@@ -71,7 +69,7 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 				return dispatch.Permanent(errHandler)
 			}
 			return nil
-		}, inGroup)
+		})
 		dead := insert(t, db.Pool, 1)
 		b.Wake()
 		b.waitFailures(1, "dead")
@@ -96,7 +94,7 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 	t.Run("a lower id that is committed after a higher one is delivered on its own wake", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		for round := range 5 {
 			slow := begin(t, db)
 			low := insert(t, slow, 1)
@@ -123,7 +121,7 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 		b := start(t, db, nil, func(c *Config) {
 			c.BatchSize = 10
 			c.MaxBatchSize = 20
-		}, inGroup)
+		})
 		slow := begin(t, db)
 		for range 70 {
 			insert(t, slow, 1)
@@ -147,7 +145,7 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 		db.Pool.Exec(t.Context(), "UPDATE events.outbox SET occurred_at = 'infinity'")
 		insert(t, db.Pool, 1)
 		insert(t, db.Pool, 2)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		b.waitRows(2, delivered)
 		b.waitFailures(1, "dead AND retry_count >= 10 AND last_error LIKE '%occurred_at%'")
 		if got := b.seen(); len(got) != 2 {
@@ -159,7 +157,7 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		var got atomic.Pointer[event.Event]
-		b := start(t, db, func(_ context.Context, e *event.Event) error { got.Store(e); return nil }, inGroup)
+		b := start(t, db, func(_ context.Context, e *event.Event) error { got.Store(e); return nil })
 		b.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			VALUES ('thing', gen_random_uuid(), 'Foreign', '[1, 12345678901234567890.10]')`)
 		b.Wake()
@@ -174,7 +172,7 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 
 	t.Run("the ignored members of an envelope are logged once for each event type", func(t *testing.T) {
 		t.Parallel()
-		b := start(t, pgtest.Database(t), nil, inGroup)
+		b := start(t, pgtest.Database(t), nil)
 		b.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			SELECT 'thing', gen_random_uuid(), name, '{"version": 1, "data": {}}' || more::jsonb
 			FROM unnest('{Paid, Paid, Sent}'::text[]) name,
@@ -192,7 +190,7 @@ func testDelivery(t *testing.T, inGroup func(*Config)) {
 	t.Run("a misspelt envelope is logged once for each event type", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		b.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES
 			('thing', gen_random_uuid(), 'Foreign', '{"amount": 4711}'), ('thing', gen_random_uuid(), 'Late', '{"amount": 4711}'),
 			('thing', gen_random_uuid(), 'Mended', '{"version": 1, "dtaa": {"amount": 4711}}'), ('thing', gen_random_uuid(), 'Mended', '{"version": 1, "dtaa": {}}')`)
@@ -221,10 +219,6 @@ var errHandler = errors.New("no")
 
 func TestFailures(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testFailures)
-}
-
-func testFailures(t *testing.T, inGroup func(*Config)) {
 	t.Run("a failed event is retried when it is due, and blocks only its own aggregate", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
@@ -242,7 +236,7 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 			}
 			<-held.Done() // A success removes the failure from the view.
 			return nil
-		}, inGroup)
+		})
 		b.waitFailures(1, "retry_count = 2 AND last_error = 'no' AND subscriber = '"+b.subscriberName()+"'")
 		b.waitRows(1, delivered)
 		release()
@@ -252,9 +246,7 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 			t.Errorf("aggregate 1 was handled as %v, want %v", ids, want)
 		}
 		b.waitFailures(0, "true")
-		if b.cfg.Group == "" { // The event's row keeps a lone subscriber's last failure.
-			b.waitRows(1, "retry_count = 2 AND last_error = 'no'")
-		}
+		b.waitRows(1, "retry_count = 2 AND last_error = 'no'") // The row keeps its last failure.
 	})
 
 	t.Run("a blocked event stays blocked across a restart", func(t *testing.T) {
@@ -262,13 +254,13 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
 		second := insert(t, db.Pool, 1)
-		b := start(t, db, func(context.Context, *event.Event) error { return dispatch.RetryAfter(never, errHandler) }, inGroup)
+		b := start(t, db, func(context.Context, *event.Event) error { return dispatch.RetryAfter(never, errHandler) })
 		// RetryAfter does not count as an attempt.
 		b.waitFailures(1, "NOT dead AND retry_count = 0")
 		if err := b.stop(); err != nil {
 			t.Fatal(err)
 		}
-		b = start(t, db, nil, inGroup)
+		b = start(t, db, nil)
 		other := insert(t, db.Pool, 2)
 		b.Wake()
 		b.waitRows(1, delivered)
@@ -307,7 +299,7 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 			c.MaxBatchSize = 5
 			c.Concurrency = 2
 			c.laneCap = 4
-		}, inGroup)
+		})
 		// Once the other aggregate's event is published, the cursor has passed the whole lane.
 		b.waitRows(1, delivered)
 		if n := b.Stats().InFlight; n > 40 {
@@ -332,7 +324,7 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 				return errHandler
 			}
 			return nil
-		}, inGroup)
+		})
 		b.waitRows(40, delivered)
 		b.waitFailures(1, "dead AND last_error = 'no'")
 		ids := b.seen()
@@ -345,7 +337,7 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 60, 2)
-		b := prepare(t, db, nil, inGroup)
+		b := prepare(t, db, nil)
 		b.exec("UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity'")
 		b.adoptOutcomes()
 		b.run()
@@ -360,7 +352,7 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 		db := pgtest.Database(t)
 		first := insert(t, db.Pool, 1)
 		insertMany(t, db.Pool, 300, 1)
-		b := prepare(t, db, nil, inGroup)
+		b := prepare(t, db, nil)
 		b.exec("UPDATE events.outbox SET published_at = now() WHERE id > 1")
 		b.exec("UPDATE events.outbox SET retry_count = 10, next_retry_at = now() WHERE id = 1")
 		b.adoptOutcomes()
@@ -385,7 +377,7 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 				return dispatch.RetryAfter(never, errHandler)
 			}
 			return nil
-		}, func(c *Config) { c.Ordering = None }, inGroup)
+		}, func(c *Config) { c.Ordering = None })
 		b.waitRows(40, delivered)
 		insert(t, db.Pool, 1)
 		b.Wake()
@@ -394,46 +386,7 @@ func testFailures(t *testing.T, inGroup func(*Config)) {
 	})
 }
 
-// A lone subscriber writes its outcomes to the event's own row, where others can interfere.
-func TestOutcomesOfALoneSubscriber(t *testing.T) {
-	t.Parallel()
-
-	t.Run("a rejected outcome becomes a retry without affecting its batch", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		insertMany(t, db.Pool, 1, 20)
-		b := prepare(t, db, nil, inUnnamedGroup)
-		b.exec(`CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'not this one'; END $$`)
-		b.exec(`CREATE TRIGGER refuse BEFORE UPDATE ON events.outbox FOR EACH ROW WHEN (OLD.id = 7 AND NEW.published_at IS NOT NULL) EXECUTE FUNCTION refuse()`)
-		b.run()
-		b.waitRows(19, delivered)
-		b.waitFailures(1, "id = 7 AND retry_count = 1 AND last_error LIKE '%not this one%' AND next_retry_at > now()")
-	})
-
-	t.Run("an event that another session marked meanwhile is left alone", func(t *testing.T) {
-		t.Parallel()
-		db := pgtest.Database(t)
-		id := insert(t, db.Pool, 1)
-		next := insert(t, db.Pool, 1)
-		b := prepare(t, db, nil, inUnnamedGroup)
-		b.handle = func(_ context.Context, e *event.Event) error {
-			if e.ID != id {
-				return nil
-			}
-			b.exec("UPDATE events.outbox SET published_at = '2000-01-01' WHERE id = $1", id)
-			return errHandler
-		}
-		b.run()
-		b.waitRows(1, "published_at > now() - interval '1 hour'")
-		b.waitRows(1, "published_at = '2000-01-01' AND retry_count = 0")
-		if got := b.seen(); !slices.Equal(got, []int64{id, next}) {
-			t.Errorf("handled %v", got)
-		}
-	})
-}
-
-// A named group's outcomes do not depend on the event's row.
-func TestOutcomesOfANamedGroup(t *testing.T) {
+func TestOutcomesDoNotDependOnTheEventsRow(t *testing.T) {
 	t.Parallel()
 
 	t.Run("a rejected published_at is no failure, and delivery continues", func(t *testing.T) {
@@ -506,16 +459,12 @@ func (b *bundle) checkOrder(n int) {
 
 func TestLanesAndCapacity(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testLanesAndCapacity)
-}
-
-func testLanesAndCapacity(t *testing.T, inGroup func(*Config)) {
 	t.Run("an aggregate with a long backlog is handled in order and costs the others nothing", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 3000, 1)
 		insertMany(t, db.Pool, 10, 50)
-		b := start(t, db, nil, func(c *Config) { c.MaxBatchSize = 100 }, inGroup)
+		b := start(t, db, nil, func(c *Config) { c.MaxBatchSize = 100 })
 		b.waitRows(3500, delivered)
 		b.checkOrder(3500)
 	})
@@ -534,7 +483,7 @@ func testLanesAndCapacity(t *testing.T, inGroup func(*Config)) {
 			c.BatchSize = 5
 			c.MaxBatchSize = 10
 			c.Concurrency = 4
-		}, inGroup)
+		})
 		b.waitCalls(1)
 		for i := range 30 {
 			insert(t, db.Pool, 2+i%3)
@@ -549,7 +498,7 @@ func testLanesAndCapacity(t *testing.T, inGroup func(*Config)) {
 	t.Run("a page of large payloads is cut by its bytes and loses nothing", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := prepare(t, db, nil, func(c *Config) { c.MaxBatchBytes = 100_000 }, inGroup)
+		b := prepare(t, db, nil, func(c *Config) { c.MaxBatchBytes = 100_000 })
 		b.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			SELECT 'thing', ('00000000-0000-0000-0000-' || lpad(to_hex(n % 7), 12, '0'))::uuid, 'Large',
 			       jsonb_build_object('version', 1, 'data', (SELECT string_agg(md5((n * 1000 + i)::text), '') FROM generate_series(1, 1000) i))
@@ -569,7 +518,7 @@ func testLanesAndCapacity(t *testing.T, inGroup func(*Config)) {
 			c.MaxBatchBytes = 1
 			c.Concurrency = 1
 			c.laneCap = 1
-		}, inGroup)
+		})
 		b.waitRows(60, delivered)
 		b.checkOrder(60)
 	})
@@ -577,14 +526,10 @@ func testLanesAndCapacity(t *testing.T, inGroup func(*Config)) {
 
 func TestForeignIds(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testForeignIds)
-}
-
-func testForeignIds(t *testing.T, inGroup func(*Config)) {
 	t.Run("an id above the sequence does not make the cursor skip later events", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		b.exec(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
 			VALUES (1000000, 'thing', gen_random_uuid(), 'Imported', '{}')`)
 		b.Wake()
@@ -602,7 +547,7 @@ func testForeignIds(t *testing.T, inGroup func(*Config)) {
 	t.Run("events are delivered after the sequence is set back", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		insertMany(t, db.Pool, 1, 100)
 		b.Wake()
 		b.waitRows(100, delivered)
@@ -625,7 +570,7 @@ func testForeignIds(t *testing.T, inGroup func(*Config)) {
 		}
 		// No publisher is active beside the worker, so the watermark passes the id at once.
 		insertMany(t, db.Pool, 1, 5)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		b.waitCalls(5)
 		for range 2 { // Tasks take turns, so the fetch that confirms the watermark has run by then.
 			last := b.Stats().LastSweep
@@ -665,4 +610,63 @@ func TestFallbackPoll(t *testing.T) {
 	if b.suspect.Load() == 0 {
 		t.Error("the listener was not suspected")
 	}
+}
+
+// withoutSubscribers makes a poller of the unnamed group that has no subscriber.
+func withoutSubscribers(c *Config) {
+	c.Group = ""
+	c.Subscribers = []string{}
+	c.Types = nil
+	c.Audience = func(string) []int { return nil }
+}
+
+func TestWorkerWithoutSubscribers(t *testing.T) {
+	t.Parallel()
+	const untouched = `published_at IS NULL AND retry_count = 0
+		AND NOT EXISTS (SELECT FROM events.outbox_owed) AND NOT EXISTS (SELECT FROM events.outbox_mark)`
+
+	t.Run("it reads no event, and sleeps even after a wake-up", func(t *testing.T) {
+		t.Parallel()
+		cfg := smallPages
+		withoutSubscribers(&cfg)
+		db := &modelDB{now: 1}
+		loop := newTestLoop(t, db, cfg)
+		db.commit(db.beginWithEvent(1))
+		loop.statesFresh = false
+		loop.poller.Wake()
+		loop.readMailbox()
+		runUntilIdle(t, loop)
+		if turn := loop.readers[0].lastTurn[readplan.Fetching]; turn != 0 {
+			t.Errorf("it has fetched in turn %d, want no fetch", turn)
+		}
+		if _, _, next := loop.choose(); !next.Equal(loop.statesDueAt) && !next.IsZero() {
+			t.Errorf("it sleeps until %s, want the next read of the states at %s", next, loop.statesDueAt)
+		}
+	})
+
+	t.Run("it becomes the owner, and stops", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		insertMany(t, db.Pool, 2, 2)
+		b := start(t, db, nil, withoutSubscribers)
+		b.wait("ownership", b.isOwner)
+		if err := b.stop(); err != nil {
+			t.Fatal(err)
+		}
+		b.waitRows(4, untouched)
+	})
+
+	t.Run("its drain ends at once", func(t *testing.T) {
+		t.Parallel()
+		db := pgtest.Database(t)
+		insertMany(t, db.Pool, 2, 2)
+		b := prepare(t, db, nil, withoutSubscribers)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+		defer cancel()
+		got, err := b.Drain(ctx, func(context.Context) error { return nil })
+		if err != nil || !reflect.DeepEqual(got, Drained{}) {
+			t.Fatalf("Drain = %+v, %v, want an empty result", got, err)
+		}
+		b.waitRows(4, untouched)
+	})
 }

@@ -136,13 +136,8 @@ func (r *reader) rowsThatFit(rows, bytes int) int {
 // recordRetries records whether any of rows shows that the subscriber has retries or dead letters.
 func (r *reader) recordRetries(rows []*queue.Row) {
 	r.retries.RecordFailures(slices.ContainsFunc(rows, func(e *queue.Row) bool {
-		return hasFailed(e) || slices.Contains(e.BlockedFor, r.Name)
+		return e.Owed || slices.Contains(e.BlockedFor, r.Name)
 	}))
-}
-
-// hasFailed reports whether a row is a retry or a dead letter. A replay counts as a retry.
-func hasFailed(e *queue.Row) bool {
-	return e.Owed || e.State != queue.Pending && e.State != queue.Excluded
 }
 
 // recheckRetries must be called when the reader skips events that are already marked as processed.
@@ -188,7 +183,7 @@ func (l *fetchLoop) reloadLanes(ctx context.Context, r *reader) error {
 	}
 	bytes = max(1, bytes/len(lanes))
 	perLane = r.rowsThatFit(perLane, bytes)
-	results, err := l.source.Reload(ctx, r.Subscriber, lanes, r.cursor.SafeWatermark(), perLane, bytes)
+	results, err := l.source.Reload(ctx, r.Subscriber, lanes, perLane, bytes)
 	if err != nil {
 		return err
 	}

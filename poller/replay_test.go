@@ -13,16 +13,12 @@ import (
 // second event. New events must not wait for that lock, and the replayed event must arrive once.
 func TestOnlySubscriberReadsOn(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testOnlySubscriberReadsOn)
-}
-
-func testOnlySubscriberReadsOn(t *testing.T, inGroup func(*Config)) {
 	db := pgtest.Database(t)
 	old := insert(t, db.Pool, 1)
 	if _, err := db.Pool.Exec(t.Context(), "UPDATE events.outbox SET published_at = now()"); err != nil {
 		t.Fatal(err)
 	}
-	b := start(t, db, func(context.Context, *event.Event) error { return nil }, inGroup)
+	b := start(t, db, func(context.Context, *event.Event) error { return nil })
 	lock := db.Connect(t)
 	if _, err := lock.Exec(t.Context(), "BEGIN"); err != nil {
 		t.Fatal(err)

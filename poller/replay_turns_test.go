@@ -47,12 +47,12 @@ func TestNewEventOvertakesRedelivery(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inBothGroups(t, r.test)
+			r.test(t)
 		})
 	}
 }
 
-func (r redelivery) test(t *testing.T, inGroup func(*Config)) {
+func (r redelivery) test(t *testing.T) {
 	const oldEvents = 60
 	db := pgtest.Database(t)
 	insertMany(t, db.Pool, oldEvents/r.aggregates, r.aggregates)
@@ -65,7 +65,7 @@ func (r redelivery) test(t *testing.T, inGroup func(*Config)) {
 		<-released
 		return nil
 	}
-	b := prepare(t, db, func(_ context.Context, e *event.Event) error { return handle(e) }, inGroup, func(c *Config) {
+	b := prepare(t, db, func(_ context.Context, e *event.Event) error { return handle(e) }, func(c *Config) {
 		c.Concurrency = 1
 		c.BatchSize = 4
 		c.MaxBatchSize = 4

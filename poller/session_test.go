@@ -10,15 +10,11 @@ import (
 
 func TestOwnerSession(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testOwnerSession)
-}
-
-func testOwnerSession(t *testing.T, inGroup func(*Config)) {
 	t.Run("an event that takes long to arrive arrives, and the ownership is kept", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
-		b := prepare(t, db, nil, func(c *Config) { c.Connect = connectTo(t, db.Through(t, proxy), "owner") }, inGroup)
+		b := prepare(t, db, nil, func(c *Config) { c.Connect = connectTo(t, db.Through(t, proxy), "owner") })
 		// The backend appears idle for most of the transfer, because buffers absorb its response.
 		const seconds = 4
 		proxy.Throttle(6 << 20 / seconds)
@@ -42,7 +38,7 @@ func testOwnerSession(t *testing.T, inGroup func(*Config)) {
 	t.Run("a fetch waits for a lock as long as that takes, and says so", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		lock, _ := b.fetchUnderLock(db)
 		b.wait("the delay to be noted", func() bool { return strings.Contains(fmt.Sprint(b.Stats().FetchCause), "does something hold a lock") })
 		commit(t, lock)
@@ -59,7 +55,7 @@ func testOwnerSession(t *testing.T, inGroup func(*Config)) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		proxy := db.Proxy(t)
-		b := start(t, db, nil, func(c *Config) { c.Connect = connectTo(t, db.Through(t, proxy), "owner") }, inGroup)
+		b := start(t, db, nil, func(c *Config) { c.Connect = connectTo(t, db.Through(t, proxy), "owner") })
 		proxy.Blackhole()
 		b.Wake()
 		b.wait("the loss to be noted", func() bool { return strings.Contains(b.log.String(), "owner_lost") })

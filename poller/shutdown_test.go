@@ -15,16 +15,12 @@ import (
 
 func TestShutdown(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testShutdown)
-}
-
-func testShutdown(t *testing.T, inGroup func(*Config)) {
 	t.Run("running handlers finish and are settled, and nothing new starts", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 10, 4)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
 		b.waitCalls(4)
 		stopped := make(chan error, 1)
 		go func() { stopped <- b.stop() }()
@@ -44,9 +40,9 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 		db := pgtest.Database(t)
 		insertMany(t, db.Pool, 10, 4)
 		release := make(chan struct{})
-		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil }, inGroup)
+		b := start(t, db, func(context.Context, *event.Event) error { <-release; return nil })
 		b.waitCalls(4)
-		standby := start(t, db, nil, inGroup)
+		standby := start(t, db, nil)
 		lock, pid := b.fetchUnderLock(db)
 
 		stopped := make(chan error, 1)
@@ -77,7 +73,7 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 	t.Run("a stop does not wait for a fetch once nothing is in flight", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		b := start(t, db, nil, inGroup)
+		b := start(t, db, nil)
 		b.fetchUnderLock(db) // The lock is held until the test ends.
 		if err := b.stop(); err != nil {
 			t.Errorf("stop: %v, want a clean shutdown although the fetch is blocked", err)
@@ -89,7 +85,7 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 		db := pgtest.Database(t)
 		insert(t, db.Pool, 1)
 		b := start(t, db, func(ctx context.Context, _ *event.Event) error { <-ctx.Done(); return ctx.Err() },
-			func(c *Config) { c.ShutdownGrace = time.Millisecond }, inGroup)
+			func(c *Config) { c.ShutdownGrace = time.Millisecond })
 		b.waitCalls(1)
 		if err := b.stop(); err != nil {
 			t.Fatalf("stop: %v, want a clean shutdown: the handler returns when it is cancelled", err)
@@ -104,7 +100,7 @@ func testShutdown(t *testing.T, inGroup func(*Config)) {
 		insert(t, db.Pool, 1)
 		release := make(chan struct{})
 		b := prepare(t, db, func(context.Context, *event.Event) error { <-release; return nil },
-			func(c *Config) { c.ShutdownGrace = time.Millisecond }, inGroup)
+			func(c *Config) { c.ShutdownGrace = time.Millisecond })
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- b.Run(ctx) }()

@@ -78,8 +78,9 @@ func (s *simulation) finish() {
 func (s *simulation) checkNothingIsLeft() {
 	s.db.stamp()
 	for _, r := range s.db.records {
+		dead := slices.ContainsFunc(s.db.owed, func(d *owedRow) bool { return d.id == r.id && !d.live() })
 		for _, name := range s.names() {
-			if r.retryAt != deadLetter && (!r.published || s.db.undelivered(name, r) != nil) {
+			if !r.published && !dead || s.db.undelivered(name, r) != nil {
 				s.Fatalf("event %d of aggregate %d was lost for %s, want it delivered or dead at rest: %s",
 					r.id, r.key.ID[15], name, s.describe())
 			}
@@ -183,7 +184,7 @@ func (s *simulation) checkCursor(r *reader) {
 	}
 	for _, e := range s.db.records {
 		seen := e.id <= r.cursor.Position() && len(r.cursor.LateCommits([]int64{e.id})) == 0
-		free := seen && !s.db.marked(e, r.Name) && s.db.state(e) == queue.Pending && !s.db.mustWait(r.Name, e)
+		free := seen && !s.db.marked(e, r.Name) && !s.db.mustWait(r.Name, e)
 		if free && !s.overlap && s.partitions.Has(partition.Of(e.key.ID)) && !s.loop.memory.Covers(r.index, e.key, e.id) {
 			s.Fatalf("%s has passed event %d and forgotten it, want it queued or awaiting a reload: %s", r.Name, e.id, s.describe())
 		}
@@ -196,7 +197,7 @@ func (s *simulation) checkMarks() {
 	for _, name := range s.names() {
 		for _, r := range s.db.records {
 			onward := func(d *owedRow) bool { return d.subscriber == name && d.key == r.key && d.onward && d.id < r.id }
-			if outcome := s.lastOutcome[deliveryKey{name, r.id}]; outcome == dispatch.Delivered || outcome == dispatch.Dead || s.db.absentee == name {
+			if outcome := s.lastOutcome[deliveryKey{name, r.id}]; outcome == dispatch.Delivered || outcome == dispatch.Dead {
 				continue
 			}
 			if s.db.wants(name, r) && s.db.undelivered(name, r) == nil && !s.deadAfterOverlap(r.id, name) && !slices.ContainsFunc(s.db.owed, onward) {

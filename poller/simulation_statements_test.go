@@ -65,14 +65,13 @@ func (s *simulation) Reload(
 	ctx context.Context,
 	sub roster.Subscriber,
 	lanes []queue.Reload,
-	watermark int64,
 	perLane, maxBytes int,
 ) ([]fetch.Reloaded, error) {
 	if err := s.beginStatement("reload"); err != nil {
 		return nil, err
 	}
 	defer s.interleave()
-	return s.view().Reload(ctx, sub, lanes, watermark, perLane, maxBytes)
+	return s.view().Reload(ctx, sub, lanes, perLane, maxBytes)
 }
 
 func (s *simulation) Due(

@@ -43,7 +43,6 @@ type simulation struct {
 	erasuresRead int64           // db.erasures when the loop last read the subscribers' states
 
 	// These fields enable disturbances, or record those that weaken the guarantees.
-	absentee      string        // a subscriber that was absent while events were published
 	takeovers     bool          // other workers may take over
 	foreignIDs    bool          // ids may bypass the sequence, so order is not checked
 	silentRedrive bool          // a dead letter was retried without the loop noticing
@@ -101,38 +100,16 @@ func newSimulation(t *rapid.T, ordering Ordering, subscribers int) *simulation {
 		followers:   map[*queue.Row][]*queue.Row{},
 	}
 	s.startWorker(randomConfig(t, ordering, subscribers))
-	if !s.db.named() && uniform(4).Draw(t, "returns") == 3 {
-		s.seedAbsence(pick(s, s.names()))
-	}
-	if s.db.named() && uniform(4).Draw(t, "has a past") == 3 {
+	if uniform(4).Draw(t, "has a past") == 3 {
 		s.seedPast()
 	}
 	return s
 }
 
-// seedAbsence creates initial events, some of which were published while the given subscriber was
-// absent. All other subscribers have received them.
-func (s *simulation) seedAbsence(name string) {
-	s.db.absentee = name
-	s.absentee = name
-	for range 8 {
-		tx := s.db.begin(aggregateKey(1 + uniform(2).Draw(s.T, "aggregate")))
-		s.publish(tx)
-		r := tx.rows[0]
-		s.db.commit(tx)
-		r.published = rapid.Bool().Draw(s.T, "published")
-		for _, other := range s.names() {
-			if other != name {
-				r.bits |= s.db.bit(other)
-				s.lastOutcome[deliveryKey{other, r.id}] = dispatch.Delivered
-				s.finished[deliveryKey{other, r.id}] = true
-			}
-		}
-	}
-}
-
 // seedPast creates initial events, some of which were published before the subscribers existed.
+// One subscriber may begin with a backfill.
 func (s *simulation) seedPast() {
+	s.db.backfilling = pick(s, append(s.names(), ""))
 	for range 6 {
 		tx := s.db.begin(aggregateKey(1 + uniform(2).Draw(s.T, "aggregate")))
 		s.publish(tx)
@@ -324,10 +301,10 @@ func (s *simulation) sweepAll() {
 	}
 }
 
-// stamp sets published_at on fully processed events. If this worker's group is named, stamp also
-// sets it on a random event, as a worker of the unnamed group could.
+// stamp sets published_at on fully processed events. It also sets it on a random event, as a row
+// reader could.
 func (s *simulation) stamp() {
-	if r := pick(s, s.db.records); r != nil && s.db.named() {
+	if r := pick(s, s.db.records); r != nil {
 		r.published = true
 	}
 	s.db.stamp()
@@ -400,7 +377,7 @@ func (s *simulation) externalAction() {
 		s.db.advanceCheckpoint(name)
 		s.Logf("the checkpoint of %s is %v", name, s.db.checkpoint(name))
 	case 16:
-		s.redriveOwed()
+		s.redrive()
 	case 17:
 		s.togglePause()
 	case 18:
@@ -488,8 +465,8 @@ func (s *simulation) checkStart(r *queue.Row) {
 	}
 	if !s.overlap {
 		known := s.db.undelivered(name, s.db.record(r.ID))
-		if known == nil || known.RetryCount != r.RetryCount || !known.Owed && s.db.state(s.db.record(r.ID)) > queue.Due {
-			s.Fatalf("event %d was started with %d failures from a stale read, want it undelivered, due and as stored: %+v",
+		if known == nil || known.RetryCount != r.RetryCount {
+			s.Fatalf("event %d was started with %d failures from a stale read, want it undelivered and as stored: %+v",
 				r.ID, r.RetryCount, known)
 		}
 	}
@@ -510,7 +487,7 @@ func (s *simulation) checkStart(r *queue.Row) {
 			continue
 		}
 		outcome, ended := s.lastOutcome[deliveryKey{name, earlier.id}]
-		unordered := !s.db.blockOnFailure && (ended || r.Owed || s.db.marked(earlier, name) || s.absentee == name)
+		unordered := !s.db.blockOnFailure && (ended || r.Owed || s.db.marked(earlier, name))
 		if !unordered && (!ended || outcome == dispatch.Retry) {
 			s.Fatalf("event %d was started for %s, want %d of its aggregate (%s) to finish first: %s",
 				r.ID, name, earlier.id, outcome, s.describe())
@@ -642,27 +619,8 @@ func (s *simulation) unsettled() (list []queue.Outcome) {
 	return list
 }
 
-// redrive simulates an operator who retries a dead letter in events.outbox.
+// redrive simulates an operator who retries a dead letter.
 func (s *simulation) redrive() {
-	for _, r := range s.db.records {
-		if !r.published && r.retryAt == deadLetter {
-			s.Logf("redrive %d", r.id)
-			r.retryAt = s.db.now
-			s.db.redrives++
-			if rapid.Bool().Draw(s.T, "tell") {
-				s.cluster.redriven(s)
-			}
-			// If the loop has not yet learned that the event became a dead letter, it treats the
-			// event as still in flight and ignores the retry.
-			died := slices.ContainsFunc(s.cluster.unsettledAnywhere(s), func(o queue.Outcome) bool { return o.Row.ID == r.id })
-			s.silentRedrive = s.silentRedrive || died || !s.loop.mailbox.pending.redriven
-			return
-		}
-	}
-}
-
-// redriveOwed is like redrive, for one subscriber's dead letter in events.outbox_owed.
-func (s *simulation) redriveOwed() {
 	for _, d := range s.db.owed {
 		if !d.live() && d.subscriber != "" {
 			s.Logf("redrive %d for %s", d.id, d.subscriber)
@@ -671,6 +629,8 @@ func (s *simulation) redriveOwed() {
 			if rapid.Bool().Draw(s.T, "tell") {
 				s.cluster.redriven(s)
 			}
+			// If the loop has not yet learned that the event became a dead letter, it treats the
+			// event as still in flight and ignores the retry.
 			s.silentRedrive = s.silentRedrive || !s.loop.mailbox.pending.redriven ||
 				slices.ContainsFunc(s.cluster.unsettledAnywhere(s), func(o queue.Outcome) bool { return o.Row.ID == d.id })
 			return

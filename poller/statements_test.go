@@ -85,15 +85,11 @@ func randomModel(t *rapid.T, cfg Config) *modelDB {
 			id:        id,
 			key:       aggregateKey(uniform(3).Draw(t, "aggregate")),
 			payload:   []byte("1"),
-			retryAt:   noRetry,
 			published: oneIn(4),
 			eventType: []string{"Happened", "Happened", "ForFirst", "ForNobody"}[uniform(4).Draw(t, "type")],
 			bits:      uint8(uniform(1<<len(cfg.Subscribers)).Draw(t, "bits")),
 		}
-		r.predatesGroup = db.named() && r.published && oneIn(2)
-		if oneIn(8) {
-			r.retryAt = at()
-		}
+		r.predatesGroup = r.published && oneIn(2)
 		for _, name := range db.program.Names() {
 			if oneIn(4) {
 				o := db.ensureOwed(r, name)
@@ -144,13 +140,15 @@ func (c *comparison) load() {
 			unread = append(unread, strings.Replace(fmt.Sprintf("[%d,%d]", open.First, open.Last), fmt.Sprint(math.MaxInt64, "]"), ")", 1))
 		}
 		b.Queue(`INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, unread, anchor_id, anchor_at)
-			VALUES ($1, $2, $3, $4, CASE $2 WHEN '' THEN 'infinity' ELSE $5::timestamptz END, $6::text::int8multirange, $7, 'epoch')`,
+			VALUES ($1, $2, $3, $4, $5, $6::text::int8multirange, $7, 'epoch')`,
 			s.Name, c.cfg.Group, s.Types, s.Patterns, timestamp(1), "{"+strings.Join(unread, ",")+"}", c.model.records[0].id)
 	}
 	for _, r := range c.model.records {
+		// The model has no retry columns, because they must not affect any statement.
+		retryAt := []any{nil, nil, timestamp(0), timestamp(deadLetter)}[uniform(4).Draw(c.T, "next_retry_at")]
 		b.Queue(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, occurred_at, next_retry_at, published_at)
 			VALUES ($1, $2, $3, $4, '1', 'epoch', $5, CASE WHEN $7 THEN 'epoch' WHEN $6 THEN now() END)`,
-			r.id, r.key.Type, r.key.ID, r.eventType, timestamp(r.retryAt), r.published, r.predatesGroup)
+			r.id, r.key.Type, r.key.ID, r.eventType, retryAt, r.published, r.predatesGroup)
 		for _, name := range c.model.program.Names() {
 			if r.bits&c.model.bit(name) != 0 {
 				b.Queue(`INSERT INTO events.outbox_mark AS m VALUES ($1, $2, set_bit(0::bit(1024), $3, 1))
@@ -224,7 +222,7 @@ func (c *comparison) compareReads() {
 		return showRows(rows), err
 	})
 	c.requireSame("reload", func(s statements) (text string, err error) {
-		results, err := s.Reload(ctx, subscriber, []queue.Reload{{Key: aggregateKey(1), From: after}, {Key: aggregateKey(2), From: -2000}}, 0, req.Limit, 1<<20)
+		results, err := s.Reload(ctx, subscriber, []queue.Reload{{Key: aggregateKey(1), From: after}, {Key: aggregateKey(2), From: -2000}}, req.Limit, 1<<20)
 		for _, r := range results {
 			text += fmt.Sprintln(r.Blocked, r.Blocker, showRows(r.Rows))
 		}
@@ -245,12 +243,11 @@ func (c *comparison) compareReads() {
 		return fmt.Sprint(dueIDs(d.Rows), dueIDs(retries), d.Omitted, d.HasWaiting, d.HasDead), err
 	})
 	sweep := fetch.SweepRequest{
-		Subscriber:  subscriber.Name,
-		After:       after,
-		UpTo:        upTo,
-		Limit:       []int{3, sweepRows}[uniform(2).Draw(c.T, "slice")],
-		Known:       known,
-		SkipRetries: uniform(4).Draw(c.T, "skip retries") == 3,
+		Subscriber: subscriber.Name,
+		After:      after,
+		UpTo:       upTo,
+		Limit:      []int{3, sweepRows}[uniform(2).Draw(c.T, "slice")],
+		Known:      known,
 	}
 	c.requireSame("sweep", func(s statements) (string, error) {
 		events, err := sweepToEnd(ctx, s, sweep)
@@ -364,7 +361,6 @@ func (c *comparison) compareWrites() {
 		Pool:        c.cfg.Pool,
 		Group:       c.cfg.Group,
 		Subscribers: names,
-		Lone:        c.model.program.Lone(),
 		Observe:     func(settle.Written) {},
 	}
 	if len(batch) > 0 {

@@ -52,7 +52,8 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 		if !found && r.Name != "" {
 			return errUnregistered
 		}
-		if !found {
+		if !found { // It is the placeholder of a worker without subscribers.
+			r.caughtUp = true
 			continue
 		}
 		l.applyState(r, *state)

@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // TestStress publishes from many sessions at once. It mixes short and long transactions,
@@ -21,16 +20,6 @@ import (
 // sweep, the background scan for missed events, finds any.
 func TestStress(t *testing.T) {
 	t.Parallel()
-	testStress(t)
-}
-
-func TestStressOfALoneSubscriber(t *testing.T) {
-	tier.In(t, tier.Slow)
-	t.Parallel()
-	testStress(t, inUnnamedGroup)
-}
-
-func testStress(t *testing.T, adjust ...func(*Config)) {
 	db := pgtest.Database(t)
 	const (
 		publishers = 12
@@ -40,7 +29,7 @@ func testStress(t *testing.T, adjust ...func(*Config)) {
 	if testing.Short() {
 		rounds = 20
 	}
-	b := start(t, db, nil, adjust...)
+	b := start(t, db, nil)
 	writer := begin(t, db)
 	if _, err := writer.Exec(t.Context(), "CREATE TABLE unrelated (i int); INSERT INTO unrelated VALUES (1)"); err != nil {
 		t.Fatal(err)

@@ -55,16 +55,8 @@ func TestReceiverAwayForAMoment(t *testing.T) {
 // Recall models [fetch.Source.Recall].
 func (db *modelDB) Recall(_ context.Context, subscriber string, recalls []flow.Recall) error {
 	for _, r := range recalls {
-		makeDue := func(count int32, at *int64) {
-			if count == r.Failures && *at > db.now && *at < deadLetter {
-				*at = db.now
-			}
-		}
-		if d := db.findOwed(r.ID, subscriber); d != nil {
-			makeDue(d.retryCount, &d.retryAt)
-		}
-		if e := db.record(r.ID); e != nil && !e.published && !db.named() {
-			makeDue(e.retryCount, &e.retryAt)
+		if d := db.findOwed(r.ID, subscriber); d.live() && d.retryCount == r.Failures {
+			d.retryAt = min(d.retryAt, db.now)
 		}
 	}
 	return nil

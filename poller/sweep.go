@@ -38,12 +38,11 @@ func (l *fetchLoop) sweepSlice(ctx context.Context, r *reader) (err error) {
 	// statement, which would otherwise delay an event later. A drain has no later events.
 	if !r.caughtUp || l.sweepAt.IsZero() && l.drain == nil {
 		slice, err = l.source.Sweep(ctx, fetch.SweepRequest{
-			Subscriber:  r.Name,
-			After:       r.swept,
-			UpTo:        l.sweepEnd(r),
-			Limit:       l.sizes[readplan.Sweeping].Next(sweepRows),
-			Known:       r.lanes.Known(r.swept),
-			SkipRetries: !r.lanes.WantsRetries(),
+			Subscriber: r.Name,
+			After:      r.swept,
+			UpTo:       l.sweepEnd(r),
+			Limit:      l.sizes[readplan.Sweeping].Next(sweepRows),
+			Known:      r.lanes.Known(r.swept),
 		})
 		if err != nil {
 			return err
@@ -82,13 +81,9 @@ func (l *fetchLoop) rescue(ctx context.Context, r *reader, events []fetch.Unmark
 		if l.memory.Covers(r.index, e.Aggregate, e.ID) {
 			continue
 		}
-		if e.Retry && (!r.lanes.WantsRetries() || l.drain.postpones(r, e.ID)) {
-			continue
-		}
 		r.lanes.Defer(e.Aggregate, e.ID)
-		r.retries.RecordFailures(e.Retry)
 		audience := l.cfg.Audience(e.Type)
-		if !e.Retry && (len(audience) == 0 || slices.Contains(audience, r.index)) {
+		if len(audience) == 0 || slices.Contains(audience, r.index) {
 			rescued = append(rescued, e.ID)
 		}
 	}

@@ -198,11 +198,10 @@ func TestAdviceOnNames(t *testing.T) {
 		before           []string
 		line, hint, args string
 	}{
-		"renamed subscriber":             {[]string{mail + "shop"}, post + "shop", "subscriber rename", "shop/mail shop/post"},
-		"removed subscriber":             {[]string{mail + "shop"}, post + "shop", "subscriber forget", "shop/mail"},
-		"renamed group":                  {[]string{mail + "shop"}, mail + "store", "group rename", "shop store"},
-		"merged groups":                  {[]string{mail + "shop", post + "store"}, "group rename shop store --yes", "subscriber rename", "shop/mail shop/post"},
-		"audit beside the unnamed group": {[]string{mail, "audit create"}, post + "store --audit", "group rename", "'' shop && outbox " + mail + "shop"},
+		"renamed subscriber": {[]string{mail + "shop"}, post + "shop", "subscriber rename", "shop/mail shop/post"},
+		"removed subscriber": {[]string{mail + "shop"}, post + "shop", "subscriber forget", "shop/mail"},
+		"renamed group":      {[]string{mail + "shop"}, mail + "store", "group rename", "shop store"},
+		"merged groups":      {[]string{mail + "shop", post + "store"}, "group rename shop store --yes", "subscriber rename", "shop/mail shop/post"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

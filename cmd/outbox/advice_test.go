@@ -72,23 +72,15 @@ func TestAdviceOnALateAndPausedSubscriber(t *testing.T) {
 
 func TestAdviceOnAttemptsThatDoNotCount(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testAdviceOnAttemptsThatDoNotCount)
-}
-
-func testAdviceOnAttemptsThatDoNotCount(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	insert(t, db, 2)
 	execSQL(t, db, `UPDATE events.outbox SET last_error = 'later', next_retry_at = now() + interval '1 h';
-		INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()), gen_random_uuid(), '{"calls": {"T": {"`+g.subscriber("hook")+`": {"all": 1}}}}')`)
-	g.adoptFailures(t, db, "hook")
-	failures := "events.outbox_owed"
-	if g == "" {
-		failures = "events.outbox"
-	}
-	startWorker(t, db, g.flag(), "--sink", "hook=discard")
+		INSERT INTO events.outbox_minute VALUES (date_trunc('minute', now()), gen_random_uuid(), '{"calls": {"T": {"app/hook": {"all": 1}}}}')`)
+	workerGroup(testGroup).adoptFailures(t, db, "hook")
+	startWorker(t, db, "--sink", "hook=discard")
 	eventually(t, db, true, "SELECT EXISTS (SELECT FROM events.outbox_subscriber WHERE retry_schedule IS NOT NULL)")
 	advises(t, db, "status", "did not count", "!first event becomes a dead letter", "!events retry")
-	execSQL(t, db, "UPDATE "+failures+" SET retry_count = 1, last_error = '500 Oops'")
+	execSQL(t, db, "UPDATE events.outbox_owed SET retry_count = 1, last_error = '500 Oops'")
 	advises(t, db, "status", "!did not count", "first event becomes a dead letter", "events retry")
 }
 

@@ -209,6 +209,25 @@ func TestDoctor(t *testing.T) {
 	})
 }
 
+func TestDoctorNamesWhatHoldsBackPublishedAt(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	const mail = "--group= --sink mail=discard --sink-types mail=Paid"
+	advises(t, db, "run --once --sink crm=discard --sink-types crm=Paid "+mail, "drained")
+	startWorker(t, db, arguments(mail)...)
+	db.Exec(t, "SELECT events.publish('order', 1, 'Paid'), events.publish('order', 2, 'Unwanted')")
+	eventually(t, db, true, `SELECT EXISTS (SELECT FROM events.outbox_bit('mail', 1))
+		AND EXISTS (SELECT FROM events.outbox_failures WHERE id = 2)`)
+	const stamped = "SELECT COALESCE(string_agg(event_type, ' '), '') FROM events.outbox WHERE published_at IS NOT NULL"
+
+	advises(t, db, "doctor", "crm is missing", "outbox subscriber forget crm", "Unwanted", "To ignore a type")
+	eventually(t, db, "", stamped)
+
+	advises(t, db, "subscriber forget crm --yes").succeeds(t)
+	eventually(t, db, "Paid", stamped)
+	advises(t, db, "doctor", "!crm", "Unwanted")
+}
+
 func TestDoctorNotesAStricterIsolation(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

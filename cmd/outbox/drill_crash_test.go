@@ -72,7 +72,7 @@ func drillCrashingEvent(t *testing.T, w *walkthrough) {
 	w.shell("outbox events pass --all", "no events match")
 	w.do("pass", "1 undelivered event", "gave up 1 event")
 	w.do("SERVICE_FAULT")
-	eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL")
+	eventually(t, w.db, "4830", "SELECT COALESCE(string_agg(id::text, ','), '') FROM events.outbox WHERE published_at IS NULL")
 	eventually(t, w.db, "4830 billing/mail", "SELECT string_agg(outbox_id || ' ' || subscriber, ',') FROM events.outbox_owed")
 	t.Log(w.shell("outbox events show 4830", "given up by an operator"))
 

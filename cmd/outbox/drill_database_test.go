@@ -216,11 +216,10 @@ func TestDrillFailingAudit(t *testing.T) {
 		sql, cause string
 		args       []string
 	}{
-		"constraint":          {sql: refuse, cause: `violates check constraint "Broken"`},
-		"several subscribers": {sql: refuse, cause: `violates check constraint "Broken"`, args: []string{inUnnamedGroup, "--sink", "analytics=discard"}},
-		"lone subscriber":     {sql: refuse, cause: `violates check constraint "Broken"`, args: []string{inUnnamedGroup}},
-		"privilege":           {sql: "REVOKE INSERT ON audit.events FROM {role}", cause: "permission denied"},
-		"table":               {sql: "DROP TABLE audit.events", cause: "does not exist"},
+		"constraint":    {sql: refuse, cause: `violates check constraint "Broken"`},
+		"unnamed group": {sql: refuse, cause: `violates check constraint "Broken"`, args: []string{inUnnamedGroup}},
+		"privilege":     {sql: "REVOKE INSERT ON audit.events FROM {role}", cause: "permission denied"},
+		"table":         {sql: "DROP TABLE audit.events", cause: "does not exist"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -250,13 +249,9 @@ func TestDrillFailingAudit(t *testing.T) {
 func TestDrillMissingPrivilege(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	inBothGroups(t, testDrillMissingPrivilege)
-}
-
-func testDrillMissingPrivilege(t *testing.T, g workerGroup) {
 	d := newDrill(t, pgtest.Database(t))
 	role, worker := d.db.AsWorker(t)
-	d.startWorker(worker, g.flag())
+	d.startWorker(worker)
 	d.addBystanders()
 	d.db.Exec(t, "REVOKE UPDATE ON events.outbox FROM "+role)
 	d.publishLate(1)

@@ -24,7 +24,6 @@ func TestDrillLockedTable(t *testing.T) {
 		args       []string
 	}{
 		"migration":     {sql: "ALTER TABLE events.outbox ADD tenant text", table: "events.outbox"},
-		"unnamed group": {sql: "CREATE INDEX ON events.outbox (event_type)", table: "events.outbox", args: []string{inUnnamedGroup}},
 		"only writes":   {sql: "CREATE INDEX ON events.outbox (event_type)", table: "events.outbox"},
 		"index":         {sql: "REINDEX INDEX events.outbox_dead_idx", table: "events.outbox", args: []string{"--pooled"}},
 		"another table": {sql: "LOCK events.outbox_owed", table: "events.outbox_owed", args: []string{"--group", "shop"}},
@@ -89,27 +88,18 @@ func TestDrillLockOfPreparedTransaction(t *testing.T) {
 func TestDrillLockedEvent(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	for name, args := range map[string][]string{"named": nil, "lone": {inUnnamedGroup}, "several": {inUnnamedGroup, "--sink", "analytics=discard"}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			d := startDrill(t, args...)
-			d.stopWorker()
-			d.publishLate(1)
-			holder := d.session("psql", "BEGIN; SELECT FROM events.outbox WHERE id = 4712 FOR UPDATE").PgConn().PID()
-			d.startWorker(d.db, args...)
-			cause := []string{fmt.Sprintf("Event 4712 is locked by session %d", holder), "!is stuck", "!is behind"}
-			want := expectedTexts{all: cause}
-			if name == "lone" { // Only a lone subscriber's marks need the row.
-				want.ready = cause
-			}
-			v := d.observe(want)
+	d := startDrill(t)
+	d.stopWorker()
+	d.publishLate(1)
+	holder := d.session("psql", "BEGIN; SELECT FROM events.outbox WHERE id = 4712 FOR UPDATE").PgConn().PID()
+	d.startWorker(d.db)
+	cause := []string{fmt.Sprintf("Event 4712 is locked by session %d", holder), "!is stuck", "!is behind"}
+	v := d.observe(expectedTexts{all: cause})
 
-			d.follow(d.remedies(v, status.ProblemLocked)[0].Command)
-			d.ended("is locked by")
-			d.delivered("1")
-			d.keptItsSession()
-		})
-	}
+	d.follow(d.remedies(v, status.ProblemLocked)[0].Command)
+	d.ended("is locked by")
+	d.delivered("1")
+	d.keptItsSession()
 }
 
 // A viewer cannot see the activity of other roles, but every page must still name the lock holder.

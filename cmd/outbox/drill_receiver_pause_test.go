@@ -131,10 +131,9 @@ func TestDrillReceiverAsksForAPauseInOtherSetUps(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
 	for name, run := range map[string]func(*testing.T){
-		"the unnamed group's only subscriber": func(t *testing.T) { drillReceiverPause(t, "", "3600", time.Hour) },
-		"the unnamed group":                   func(t *testing.T) { drillReceiverPause(t, "", "3600", time.Hour, "--sink=sms=discard") },
-		"pooled, without notifications":       func(t *testing.T) { drillReceiverPause(t, "shop", "3600", time.Hour, "--pooled") },
-		"a Unix time":                         func(t *testing.T) { drillReceiverPause(t, "shop", "1900000000", 24*time.Hour) },
+		"the unnamed group":             func(t *testing.T) { drillReceiverPause(t, "", "3600", time.Hour) },
+		"pooled, without notifications": func(t *testing.T) { drillReceiverPause(t, "shop", "3600", time.Hour, "--pooled") },
+		"a Unix time":                   func(t *testing.T) { drillReceiverPause(t, "shop", "1900000000", 24*time.Hour) },
 		"a date": func(t *testing.T) {
 			drillReceiverPause(t, "shop", time.Now().Add(2*time.Hour).UTC().Format(http.TimeFormat), 2*time.Hour)
 		},
@@ -344,33 +343,29 @@ func TestReceiverPauseEndsByItself(t *testing.T) {
 func TestReceiverPauseAfterARun(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	inBothGroups(t, func(t *testing.T, g workerGroup) {
-		d := newPauseDrill(t, g, http.StatusTooManyRequests, "3600")
-		d.publish(1)
-		d.drain(g.flag(), "--next-run-within=1h")
-		texts := []string{"was unavailable", "answered 429", "not tried before", "!circuit breaker", "!outbox pause"}
-		v := d.observe(expectedTexts{status: texts, console: texts, doctor: texts[:1]})
-		d.quota.usedUp.Store(false)
-		d.follow(d.wayOut(v), "retrying 1 event")
-		d.drain(g.flag())
-		d.quota.accepts(t, 1)
-	})
+	d := newPauseDrill(t, testGroup, http.StatusTooManyRequests, "3600")
+	d.publish(1)
+	d.drain("--next-run-within=1h")
+	texts := []string{"was unavailable", "answered 429", "not tried before", "!circuit breaker", "!outbox pause"}
+	v := d.observe(expectedTexts{status: texts, console: texts, doctor: texts[:1]})
+	d.quota.usedUp.Store(false)
+	d.follow(d.wayOut(v), "retrying 1 event")
+	d.drain()
+	d.quota.accepts(t, 1)
 }
 
 // A 503 postpones only its event, even if a run of them opens the circuit breaker.
 func TestRetryAfterWith503PausesNoSubscriber(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	inBothGroups(t, func(t *testing.T, g workerGroup) {
-		d := newPauseDrill(t, g, http.StatusServiceUnavailable, "3600")
-		d.startWorker(d.db, g.flag())
-		const publish = "SELECT events.publish('order', i, 'InvoicePaid', '{}') FROM generate_series(1, 12) i"
-		d.db.Exec(t, publish)
-		eventually(t, d.db, 12, "SELECT count(*) FROM events.outbox_failures")
-		texts := []string{"circuit breaker", "not tried before", "!as soon as", "!is paused"}
-		v := d.observe(expectedTexts{status: texts, console: texts, doctor: []string{"is unavailable"}, ready: []string{"503"}})
-		d.quota.usedUp.Store(false)
-		d.follow(d.wayOut(v), "retrying 12 events")
-		d.quota.accepts(t, 12)
-	})
+	d := newPauseDrill(t, testGroup, http.StatusServiceUnavailable, "3600")
+	d.startWorker(d.db)
+	const publish = "SELECT events.publish('order', i, 'InvoicePaid', '{}') FROM generate_series(1, 12) i"
+	d.db.Exec(t, publish)
+	eventually(t, d.db, 12, "SELECT count(*) FROM events.outbox_failures")
+	texts := []string{"circuit breaker", "not tried before", "!as soon as", "!is paused"}
+	v := d.observe(expectedTexts{status: texts, console: texts, doctor: []string{"is unavailable"}, ready: []string{"503"}})
+	d.quota.usedUp.Store(false)
+	d.follow(d.wayOut(v), "retrying 12 events")
+	d.quota.accepts(t, 12)
 }

@@ -57,7 +57,7 @@ func (d *drill) freeze(cmd *exec.Cmd) {
 func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	for _, mode := range [][]string{{"--single", inUnnamedGroup}, {"--single", "--group=shop"}, {"--pooled", inUnnamedGroup}, {"--pooled", "--group=shop"}} {
+	for _, mode := range [][]string{{"--single", inUnnamedGroup}, {"--single", "--group=shop"}, {"--pooled", "--group=shop"}} {
 		t.Run(strings.Join(mode, " "), func(t *testing.T) {
 			t.Parallel()
 			d := newDrill(t, pgtest.Database(t))
@@ -106,7 +106,7 @@ func TestStatusAndDoctorAgreeOnWhoDelivers(t *testing.T) {
 	}
 }
 
-// The unnamed group sets published_at, so events stay unpublished between its runs.
+// published_at waits for every group, so events stay unpublished between the runs of one.
 func TestCronJobBesidePermanentWorker(t *testing.T) {
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))

@@ -374,11 +374,11 @@ func (d *drill) ended(gone ...string) {
 	}
 }
 
-// delivered waits until all events but the bystanders are marked. The sink "mail" must have got
+// delivered waits until all events but the bystanders are settled. The sink "mail" must have got
 // exactly these bodies, so a remedy that repeats an event fails.
 func (d *drill) delivered(bodies string) {
 	d.t.Helper()
-	eventually(d.t, d.db, 0, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL AND event_type <> 'Bystander'")
+	eventually(d.t, d.db, 0, unsettledEvents+" AND event_type <> 'Bystander'")
 	pgtest.Eventually(d.t, func() error {
 		if got := strings.TrimSpace(d.mail.taken.String()); got != bodies {
 			return fmt.Errorf("mail has got %q, want %q", got, bodies)

@@ -171,13 +171,9 @@ func testDrillFailingHook(t *testing.T, g workerGroup) {
 func TestDrillFrozenWorker(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	inBothGroups(t, testDrillFrozenWorker)
-}
-
-func testDrillFrozenWorker(t *testing.T, g workerGroup) {
-	d := startDrill(t, g.flag(), "--single")
+	d := startDrill(t, "--single")
 	d.stopWorker()
-	frozen := d.startProcess(d.db, g.flag(), "--single", "--sink", "mail="+d.mail.url)
+	frozen := d.startProcess(d.db, "--single", "--sink", "mail="+d.mail.url)
 	pgtest.Eventually(t, func() error {
 		if owners := statusOf(t, d.db).Workers.Owners; len(owners) != 1 || owners[0].ProcessID != frozen.Process.Pid {
 			return fmt.Errorf("the owners are %+v", owners)
@@ -193,7 +189,7 @@ func testDrillFrozenWorker(t *testing.T, g workerGroup) {
 	// The replica starts only afterwards, since it would end that session by itself.
 	d.follow(d.remedies(v, status.ProblemStuck)[0].Command)
 	eventually(t, d.db, 0, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'outbox/owner%'")
-	d.startWorker(d.db, g.flag(), "--single")
+	d.startWorker(d.db, "--single")
 	d.ended("may hang")
 	d.delivered("1")
 }

@@ -216,7 +216,7 @@ func TestRetry(t *testing.T) {
 	due(2)
 	retry("--subscriber", "crm", "--type", "InvoicePaid", "--yes").succeeds(t)
 	due(3)
-	startWorker(t, db, inUnnamedGroup, "--sink", "discard") // The failures in the events' rows are its own.
+	startWorker(t, db, inUnnamedGroup, "--sink", "discard") // It inherits the failures in the events' rows.
 	retry("--all", "--yes").succeeds(t)
 	eventually(t, db, 6, "SELECT count(*)::int FROM events.outbox WHERE published_at IS NOT NULL")
 }
@@ -224,16 +224,12 @@ func TestRetry(t *testing.T) {
 // A worker delivers a retried dead letter, and the command says which events have overtaken it.
 func TestDeadRetryWithAWorker(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testDeadRetryWithAWorker)
-}
-
-func testDeadRetryWithAWorker(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	ids := insert(t, db, 2)
 	execSQL(t, db, "UPDATE events.outbox SET aggregate_id = $1", uuid.UUID{1})
 	makeDeadLetters(t, db, "boom", ids[0])
-	g.adoptFailures(t, db, "discard")
-	startWorker(t, db, g.flag(), "--sink", "discard")
+	workerGroup(testGroup).adoptFailures(t, db, "discard")
+	startWorker(t, db, "--sink", "discard")
 	eventually(t, db, 1, deliveredEvents)
 	outboxOn(t, db, "dead", "retry", fmt.Sprint(ids[0]), "--dry-run").succeeds(t)
 	o := outboxOn(t, db, "dead", "retry", fmt.Sprint(ids[0]), "--yes").succeeds(t)

@@ -26,7 +26,6 @@ func TestDeadLettersInSQL(t *testing.T) {
 	for name, c := range map[string]struct{ flags, want string }{
 		"a named group":     {"--group billing" + sink("mail"), "1:billing/mail 2:"},
 		"the unnamed group": {inUnnamedGroup + sink("crm") + sink("mail"), "1:crm 1:mail 2:"},
-		"a lone subscriber": {inUnnamedGroup + sink("mail"), "1:mail 2:"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -76,28 +76,23 @@ func TestForgottenGroupsHoldNothingBack(t *testing.T) {
 
 func TestPassLetsTheWorkerGoOn(t *testing.T) {
 	t.Parallel()
-	for _, flags := range []string{inUnnamedGroup, inUnnamedGroup + " --sink other=discard", "--group search"} {
-		t.Run(flags, func(t *testing.T) {
-			t.Parallel()
-			db := pgtest.Database(t)
-			got := newOutput()
-			hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.Header.Get("ce-type") == "Fails" {
-					w.WriteHeader(http.StatusInternalServerError)
-					return
-				}
-				fmt.Fprintln(got, r.Header.Get("ce-outboxid"))
-			}))
-			t.Cleanup(hook.Close)
-			execSQL(t, db, "SELECT events.publish('order', 1, type) FROM unnest('{Fails,Paid,Paid}'::text[]) type")
-			startWorker(t, db, arguments("--poll-interval 1h --sink hook="+hook.URL+" "+flags)...)
-			eventually(t, db, true, "SELECT EXISTS (SELECT FROM events.outbox_failures)")
-			outboxOn(t, db, "events", "pass", "1", "--yes").succeeds(t)
-			outboxOn(t, db, "dead", "discard", "1", "--yes").succeeds(t)
-			eventually(t, db, false, "SELECT EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL UNION SELECT FROM events.outbox_owed)")
-			if got.String() != "2\n3\n" {
-				t.Errorf("the receiver got %q", got)
-			}
-		})
+	db := pgtest.Database(t)
+	got := newOutput()
+	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("ce-type") == "Fails" {
+			w.WriteHeader(http.StatusInternalServerError)
+			return
+		}
+		fmt.Fprintln(got, r.Header.Get("ce-outboxid"))
+	}))
+	t.Cleanup(hook.Close)
+	execSQL(t, db, "SELECT events.publish('order', 1, type) FROM unnest('{Fails,Paid,Paid}'::text[]) type")
+	startWorker(t, db, "--poll-interval", "1h", "--sink", "hook="+hook.URL)
+	eventually(t, db, true, "SELECT EXISTS (SELECT FROM events.outbox_failures)")
+	outboxOn(t, db, "events", "pass", "1", "--yes").succeeds(t)
+	outboxOn(t, db, "dead", "discard", "1", "--yes").succeeds(t)
+	eventually(t, db, false, "SELECT EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL UNION SELECT FROM events.outbox_owed)")
+	if got.String() != "2\n3\n" {
+		t.Errorf("the receiver got %q", got)
 	}
 }

@@ -49,17 +49,18 @@ func (g workerGroup) flag() string { return "--group=" + string(g) }
 func (g workerGroup) subscriber(sink string) string { return path.Join(string(g), sink) }
 
 // adoptFailures gives a sink the failures that a test has written into the columns of
-// events.outbox, where only the unnamed group reads them.
+// events.outbox, as the last release did without a group. A rename converts them to owed rows, and
+// so does the start of an unnamed worker.
 func (g workerGroup) adoptFailures(t *testing.T, db *pgtest.DB, sink string) {
 	t.Helper()
-	if g == "" {
-		return
-	}
 	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, types) VALUES ($1, '{*}')", sink)
-	outboxOn(t, db, "group", "rename", "", string(g)).succeeds(t)
+	if g != "" {
+		outboxOn(t, db, "group", "rename", "", string(g)).succeeds(t)
+	}
 }
 
-// inBothGroups runs a scenario in a named group and in the unnamed group, in parallel.
+// inBothGroups runs a scenario in a named group and in the unnamed group, in parallel. It is for
+// scenarios in which names or commands differ.
 func inBothGroups(t *testing.T, scenario func(*testing.T, workerGroup)) {
 	t.Helper()
 	for name, g := range map[string]workerGroup{"named": testGroup, "unnamed": ""} {

@@ -3,37 +3,18 @@ package main
 import (
 	"strings"
 	"testing"
-
-	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
-// The unnamed group's only subscriber has its dead letter in the event's own row, which names no
-// subscriber.
+// A dead letter stays with its subscriber, even if that was the only one.
 func TestRetryAfterTheOnlySubscriberIsReplaced(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("mail=Paid,Odd", "")
-		s.publish("Odd")
-		s.do("events pass 1 --yes")
-		s.deploy("other=Paid", "")
-		s.do("dead retry 1 --yes", "retrying 1 event\n", "the subscriber of 1 event is missing")
-		s.deploy("other=Paid", "")
-		s.deploy("mail=Paid,Odd", "1")
-	})
-}
-
-// The successor gets the dead letter of the unnamed group's only subscriber, so it does not wait.
-func TestRetryForTheSuccessorOfTheOnlySubscriber(t *testing.T) {
-	t.Parallel()
-	s := operatorStory{t, pgtest.Database(t), ""}
-	s.deploy("mail=Paid", "")
-	s.publish("Paid")
+	s := newStory(t)
+	s.deploy("mail=Paid,Odd", "")
+	s.publish("Odd")
 	s.do("events pass 1 --yes")
 	s.deploy("other=Paid", "")
-	said := s.do("dead retry 1 --yes", "retrying 1 event\n")
-	if strings.Contains(said, "missing") {
-		t.Errorf("a retry says: %s", said)
-	}
-	s.deploy("other=Paid", "1")
+	s.do("dead retry 1 --yes", "retrying 1 event\n", "the subscriber of 1 event is missing")
+	s.deploy("other=Paid", "")
+	s.deploy("mail=Paid,Odd", "1")
 }
 
 func TestCommandsNameAMissingSubscriber(t *testing.T) {

@@ -138,15 +138,11 @@ func TestDryRunBehindAPooler(t *testing.T) {
 // Operators can look at an event whose payload the server cannot send, and get rid of it.
 func TestCommandsOnAnUnsendablePayload(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testCommandsOnAnUnsendablePayload)
-}
-
-func testCommandsOnAnUnsendablePayload(t *testing.T, g workerGroup) {
 	db := pgtest.Encoded(t, "WIN1252")
 	tour := &tour{T: t, db: db, direct: db}
 	tour.run("migrate up", "")
 	db.Exec(t, "SELECT events.publish('order', 1, 'Odd', "+pgtest.Unsendable+`), events.publish('order', 2, 'Plain', '"fine"')`)
-	startWorker(t, db, g.flag(), "--sink", "discard")
+	startWorker(t, db, "--sink", "discard")
 	tour.until("SELECT EXISTS (SELECT FROM events.outbox_failures WHERE id = 1 AND dead)")
 	tour.run("dead list", "Odd")
 	tour.run("dead show 1", "cannot send the payload")

@@ -124,22 +124,12 @@ func (r pooledReplica) signal(t *testing.T, s os.Signal) {
 func TestPooledReplicas(t *testing.T) {
 	tier.In(t, tier.Default, tier.Failover)
 	t.Parallel()
-	testPooledReplicas(t, testGroup)
-}
-
-func TestUnnamedPooledReplicas(t *testing.T) {
-	tier.In(t, tier.Slow)
-	t.Parallel()
-	testPooledReplicas(t, "")
-}
-
-func testPooledReplicas(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	pooler := db.At(db.PgBouncer(t, "pool_mode = transaction", "default_pool_size = 3").URL)
 	events := &numberedEvents{t: t, db: db, seen: map[int]bool{}}
 	receiver := httptest.NewServer(events)
 	t.Cleanup(receiver.Close)
-	args := []string{"run", g.flag(), "--pooled", "--sink", receiver.URL + "/hook"}
+	args := []string{"run", "--pooled", "--sink", receiver.URL + "/hook"}
 	outboxOn(t, pooler, append(args, "--dry-run")...).succeeds(t)
 	owner := startReplica(t, pooler.URL, args, "owner")
 	standby := startReplica(t, pooler.URL, args, "standby")

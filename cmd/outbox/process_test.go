@@ -283,15 +283,11 @@ func TestReaderThatGoesAway(t *testing.T) {
 func TestReaderThatPauses(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
-	inBothGroups(t, testReaderThatPauses)
-}
-
-func testReaderThatPauses(t *testing.T, g workerGroup) {
 	const events = 500 // more than a pipe holds
 	// stalled starts a worker whose reader reads nothing, and waits until the log says so.
 	stalled := func(t *testing.T, db *pgtest.DB, args ...string) (cmd *exec.Cmd, stdout io.Reader, stderr *output) {
 		t.Helper()
-		cmd = process(t, []string{"DATABASE_URL=" + db.URL}, append([]string{"run", g.flag(), "--sink", "stdout", "--handler-timeout", "10ms"}, args...)...)
+		cmd = process(t, []string{"DATABASE_URL=" + db.URL}, append([]string{"run", "--sink", "stdout", "--handler-timeout", "10ms"}, args...)...)
 		reader, writer, err := os.Pipe() // and not StdoutPipe, which Wait closes
 		if err != nil {
 			t.Fatal(err)

@@ -101,7 +101,7 @@ func TestDocumentedTenantMove(t *testing.T) {
 			m.publishFor("globex")
 			m.shows()
 		},
-		"retrying and held, with published_at": func(t *testing.T, m tenantMove) {
+		"retrying and held": func(t *testing.T, m tenantMove) {
 			analytics := newEndpoint(t, http.StatusInternalServerError)
 			worker := m.twoSinks(analytics, "--group", "billing")
 			m.publishFor("acme")
@@ -116,7 +116,7 @@ func TestDocumentedTenantMove(t *testing.T) {
 			m.deliver("billing", "analytics="+analytics.url, "receipts=discard")
 			m.shows()
 		},
-		"dead, with published_at": func(t *testing.T, m tenantMove) {
+		"dead": func(t *testing.T, m tenantMove) {
 			m.twoSinks(newEndpoint(t, http.StatusUnprocessableEntity), "--group", "billing")
 			m.publishFor("acme")
 			m.settled(1)
@@ -124,6 +124,7 @@ func TestDocumentedTenantMove(t *testing.T) {
 			m.settled(2)
 			m.shows("4711 dead")
 			m.operate("dead", "discard", "4711", "--yes")
+			m.settled(1) // The worker's next review sets published_at.
 			m.shows()
 		},
 		"paused subscriber": func(_ *testing.T, m tenantMove) {
@@ -144,22 +145,6 @@ func TestDocumentedTenantMove(t *testing.T) {
 			eventually(t, m.db, 1, "SELECT count(*) FROM events.outbox_mark WHERE subscriber = 'billing/receipts'")
 			m.stop(worker)
 			m.shows("4711 waiting")
-		},
-		"lone subscriber": func(t *testing.T, m tenantMove) {
-			worker := startWorker(t, m.db, "--group=", "--sink", newEndpoint(t, http.StatusInternalServerError).url)
-			m.publishFor("acme")
-			eventually(t, m.db, 1, "SELECT count(*) FROM events.outbox WHERE retry_count > 0")
-			m.stop(worker)
-			m.shows("4711 retrying")
-		},
-		"only status reports a subscriber that the unnamed group misses": func(t *testing.T, m tenantMove) {
-			m.deliver("", "analytics=discard", "receipts=discard")
-			startWorker(t, m.db, "--group=", "--sink", "receipts=discard")
-			eventually(t, m.db, 1, "SELECT count(*) FROM events.outbox_subscriber WHERE missing_since IS NOT NULL")
-			m.publishFor("acme")
-			m.settled(0)
-			m.shows()
-			m.shell("outbox status", "analytics is missing")
 		},
 		"only status reports the wait for a new version": func(t *testing.T, m tenantMove) {
 			m.deliver("billing", "analytics=discard", "receipts=discard")

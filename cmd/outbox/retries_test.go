@@ -13,9 +13,6 @@ import (
 	"github.com/outbox/outbox/internal/operate/status"
 )
 
-// retryLayouts has the flags for each way in which the failures of the sink "hook" are stored.
-var retryLayouts = map[string]string{"lone": inUnnamedGroup, "several": inUnnamedGroup + " --sink other=discard", "named": "--group app"}
-
 // failingHook returns a value of --sink for a receiver that responds with 500.
 func failingHook(t *testing.T) (sink string, calls *atomic.Int64) {
 	t.Helper()
@@ -33,61 +30,53 @@ func failingHook(t *testing.T) (sink string, calls *atomic.Int64) {
 func TestChangedLimitStrandsAndRevivesNothing(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	for layout, flags := range retryLayouts {
-		for name, limits := range map[string][]int{
-			"raised after death":  {1, 500},
-			"lowered below used":  {10, 10, 1, 20},
-			"raised, rolled back": {2, 500, 2, 500},
-			"past ten and back":   {20, 20, 20, 20, 20, 20, 20, 20, 20, 11, 12, 10, 20},
-		} {
-			t.Run(layout+"/"+name, func(t *testing.T) {
-				t.Parallel()
-				db := pgtest.Database(t)
-				insert(t, db, 1)
-				hook, calls := failingHook(t)
-				used := 0
-				dead := false
-				for _, limit := range limits {
-					execSQL(t, db, `UPDATE events.outbox SET next_retry_at = now() WHERE isfinite(next_retry_at);
-						UPDATE events.outbox_owed SET next_retry_at = now() WHERE isfinite(next_retry_at)`)
-					line := fmt.Sprintf("run --once --sink %s --max-attempts 4 --sink-max-attempts hook=%d %s", hook, limit, flags)
-					advises(t, db, line, "drained")
-					if !dead {
-						used++
-						dead = used >= limit
-					}
-					if calls.Load() != int64(used) {
-						t.Fatalf("limit %d: %d calls, want %d", limit, calls.Load(), used)
-					}
-					execSQL(t, db, "DELETE FROM events.outbox_minute") // as after a day
-					if dead {
-						advises(t, db, "events show 1", fmt.Sprintf("hook: dead, %d attempt", used), "! left")
-					} else {
-						advises(t, db, "events show 1", "hook: retrying", " left")
-						advises(t, db, "events show 1 -o json", fmt.Sprintf(`"attempts_left": %d,`, limit-used))
-					}
+	for name, limits := range map[string][]int{
+		"raised after death":  {1, 500},
+		"lowered below used":  {10, 10, 1, 20},
+		"raised, rolled back": {2, 500, 2, 500},
+		"past ten and back":   {20, 20, 20, 20, 20, 20, 20, 20, 20, 11, 12, 10, 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			insert(t, db, 1)
+			hook, calls := failingHook(t)
+			used := 0
+			dead := false
+			for _, limit := range limits {
+				execSQL(t, db, "UPDATE events.outbox_owed SET next_retry_at = now() WHERE isfinite(next_retry_at)")
+				line := fmt.Sprintf("run --once --sink %s --max-attempts 4 --sink-max-attempts hook=%d", hook, limit)
+				advises(t, db, line, "drained")
+				if !dead {
+					used++
+					dead = used >= limit
 				}
-			})
-		}
+				if calls.Load() != int64(used) {
+					t.Fatalf("limit %d: %d calls, want %d", limit, calls.Load(), used)
+				}
+				execSQL(t, db, "DELETE FROM events.outbox_minute") // as after a day
+				if dead {
+					advises(t, db, "events show 1", fmt.Sprintf("hook: dead, %d attempt", used), "! left")
+				} else {
+					advises(t, db, "events show 1", "hook: retrying", " left")
+					advises(t, db, "events show 1 -o json", fmt.Sprintf(`"attempts_left": %d,`, limit-used))
+				}
+			}
+		})
 	}
 }
 
 func TestReplicasWithDifferentLimits(t *testing.T) {
 	t.Parallel()
-	for layout, flags := range retryLayouts {
-		t.Run(layout, func(t *testing.T) {
-			t.Parallel()
-			db := pgtest.Database(t)
-			hook, calls := failingHook(t)
-			for _, own := range []string{"--max-attempts 2 --retry-delays 1ms", "--max-attempts 12 --sink-retry-delays hook=1ms,2ms"} {
-				startWorker(t, db, strings.Fields("--sink "+hook+" "+own+" "+flags)...)
-			}
-			execSQL(t, db, "SELECT events.publish('order', i, 'Paid') FROM generate_series(1, 8) i")
-			eventually(t, db, 8, "SELECT count(*) FROM events.outbox_failures WHERE dead")
-			if n := calls.Load(); n < 8*2 || n > 8*12 {
-				t.Errorf("%d calls", n)
-			}
-		})
+	db := pgtest.Database(t)
+	hook, calls := failingHook(t)
+	for _, own := range []string{"--max-attempts 2 --retry-delays 1ms", "--max-attempts 12 --sink-retry-delays hook=1ms,2ms"} {
+		startWorker(t, db, strings.Fields("--sink "+hook+" "+own)...)
+	}
+	execSQL(t, db, "SELECT events.publish('order', i, 'Paid') FROM generate_series(1, 8) i")
+	eventually(t, db, 8, "SELECT count(*) FROM events.outbox_failures WHERE dead")
+	if n := calls.Load(); n < 8*2 || n > 8*12 {
+		t.Errorf("%d calls", n)
 	}
 }
 

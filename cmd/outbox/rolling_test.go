@@ -29,16 +29,6 @@ var (
 func TestRollingRestarts(t *testing.T) {
 	tier.In(t, tier.Default, tier.Stress)
 	t.Parallel()
-	testRollingRestarts(t, testGroup)
-}
-
-func TestUnnamedRollingRestarts(t *testing.T) {
-	tier.In(t, tier.Slow)
-	t.Parallel()
-	testRollingRestarts(t, "")
-}
-
-func testRollingRestarts(t *testing.T, g workerGroup) {
 	for name, locked := range map[string]bool{"fetches are fast": false, "fetches wait for a lock": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -54,7 +44,7 @@ func testRollingRestarts(t *testing.T, g workerGroup) {
 				others.Go(func() { lockNowAndThen(load, t, db) })
 			}
 			replica := func() *exec.Cmd {
-				cmd := process(t, []string{"DATABASE_URL=" + db.URL}, "run", g.flag(), "--sink", server.URL)
+				cmd := process(t, []string{"DATABASE_URL=" + db.URL}, "run", "--sink", server.URL)
 				begin(t, cmd).waitFor(t, contains(`"ready"`))
 				return cmd
 			}

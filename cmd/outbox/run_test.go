@@ -19,13 +19,18 @@ import (
 )
 
 const (
-	// published counts the events that have published_at. Only for a lone subscriber does that
-	// exclude failed and held events.
+	// published counts the events that have published_at.
 	published = "SELECT count(*) FROM events.outbox WHERE published_at IS NOT NULL"
 	// deliveredEvents counts the events that all of their sinks have accepted.
 	deliveredEvents = published + " AND id NOT IN (SELECT outbox_id FROM events.outbox_owed)"
 	// undeliveredEvents counts the other events.
 	undeliveredEvents = "SELECT count(*) - (" + deliveredEvents + ") FROM events.outbox"
+	// unsettledEvents counts the events without published_at, except those that every subscriber
+	// has read and that wait only for an owed row.
+	unsettledEvents = `SELECT count(*) FROM events.outbox e WHERE published_at IS NULL
+		AND (id NOT IN (SELECT outbox_id FROM events.outbox_owed) OR EXISTS (
+			SELECT FROM events.outbox_subscriber s WHERE e.event_type LIKE ANY (s.patterns)
+				AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))))`
 	// neverFailed counts the events without a stored failure.
 	neverFailed = "SELECT count(*) FROM events.outbox WHERE retry_count = 0 AND id NOT IN (SELECT id FROM events.outbox_failures)"
 	// untouchedEvents counts the events without any outcome, not even a subscriber's mark.
@@ -223,17 +228,13 @@ func TestRunToWebhook(t *testing.T) {
 
 func TestRunToFailingWebhook(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testRunToFailingWebhook)
-}
-
-func testRunToFailingWebhook(t *testing.T, g workerGroup) {
 	t.Run("a refusal makes a dead letter, a fault a retry", func(t *testing.T) {
 		t.Parallel()
 		for status, want := range map[int]string{http.StatusBadRequest: "dead", http.StatusGone: "retrying", http.StatusServiceUnavailable: "retrying"} {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
 			t.Cleanup(server.Close)
 			db := pgtest.Database(t)
-			startWorker(t, db, g.flag(), "--sink", server.URL, "--webhook-permanent", "400,404")
+			startWorker(t, db, "--sink", server.URL, "--webhook-permanent", "400,404")
 			insert(t, db, 1)
 			eventually(t, db, want, `SELECT COALESCE(min(CASE WHEN dead THEN 'dead' WHEN next_retry_at > now() THEN 'retrying' END), '')
 				FROM events.outbox_failures`)
@@ -247,7 +248,7 @@ func testRunToFailingWebhook(t *testing.T, g workerGroup) {
 		}))
 		t.Cleanup(server.Close)
 		db := pgtest.Database(t)
-		startWorker(t, db, g.flag(), "--sink", server.URL, "--handler-timeout", "100ms")
+		startWorker(t, db, "--sink", server.URL, "--handler-timeout", "100ms")
 		insert(t, db, 1)
 		eventually(t, db, "timed out after 100ms: no answer: context deadline exceeded", "SELECT COALESCE(min(last_error), '') FROM events.outbox_failures")
 	})
@@ -256,7 +257,7 @@ func testRunToFailingWebhook(t *testing.T, g workerGroup) {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) }))
 		t.Cleanup(server.Close)
 		db := pgtest.Database(t)
-		startWorker(t, db, g.flag(), "--sink", server.URL, "--max-attempts", "1")
+		startWorker(t, db, "--sink", server.URL, "--max-attempts", "1")
 		insert(t, db, 1)
 		eventually(t, db, 1, "SELECT count(*) FROM events.outbox_failures WHERE dead")
 	})
@@ -272,7 +273,7 @@ func testRunToFailingWebhook(t *testing.T, g workerGroup) {
 			db := pgtest.Database(t)
 			execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 				SELECT 'invoice', $1::uuid, 'E', '{}' FROM generate_series(1, 2)`, invoice)
-			startWorker(t, db, g.flag(), "--sink", server.URL, "--ordering", ordering)
+			startWorker(t, db, "--sink", server.URL, "--ordering", ordering)
 			other := insert(t, db, 1) // once this is delivered, the worker has seen the others
 			eventually(t, db, 1, deliveredEvents+" AND id = $1", other[0])
 			if ordering == "none" {

@@ -76,7 +76,7 @@ func buildAgedOutbox(t *testing.T) *pgtest.DB {
 	s.fail(agedLedger, deadForLedger, outbox.Undeliverable(errors.New("the account is frozen")))
 	s.fail(agedIndex, deadForIndex, outbox.Undeliverable(errors.New("unknown field")))
 	s.drain()
-	eventually(t, db, 0, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL")
+	eventually(t, db, 0, unsettledEvents)
 	eventually(t, db, agedDeadLetters, "SELECT count(*) FROM events.outbox_failures WHERE dead")
 	db.Exec(t, backdateHistory)
 	db.Exec(t, "VACUUM ANALYZE")

@@ -43,7 +43,10 @@ func TestDocumentedDeadLetters(t *testing.T) {
 			w.settled(2)
 			w.asOperator()
 			w.psql(w.take("outbox_failures"), "4711", "billing/analytics", " 10 | 422 "+sampleMessage, "(1 row)")
-			w.psql("SELECT id FROM events.outbox WHERE retry_count > 0", "(0 rows)")
+			w.psql("SELECT id, retry_count, last_error FROM events.outbox WHERE published_at IS NULL AND retry_count >= 10",
+				"4711", " 10 | 422 "+sampleMessage, "(1 row)")
+			w.psql("SELECT id, retry_count, last_error FROM events.outbox WHERE published_at IS NULL AND retry_count < 10",
+				"4712", " 1 | 500 "+sampleMessage, "(1 row)")
 		},
 	})
 }
@@ -103,7 +106,7 @@ func TestDocumentedRetention(t *testing.T) {
 			analytics.status.Store(200)
 			w.publish(2)
 			w.settled(1)
-			w.db.Exec(t, backdate)
+			w.db.Exec(t, backdate) // also the dead letter, as if an earlier release had published it
 			w.psql(w.take("DELETE"), "WARNING", "DELETE 1")
 			eventually(t, w.db, 4711, "SELECT id FROM events.outbox")
 		},

@@ -70,6 +70,18 @@ func TestDocumentedRecovery(t *testing.T) {
 			w.db.Exec(t, "UPDATE events.outbox SET payload = 'null'")
 			putBack(discard, load+restore)
 
+			// A worker has taken over since the discard, so the dead letter becomes its
+			// subscriber's.
+			const run = "outbox run --once --sink mail=stdout"
+			w.shell(discard + " && " + run)
+			w.psql(load + restore)
+			w.shell(run, `"delivered":0`)
+			eventually(t, w.db, "mail: no such invoice", `SELECT string_agg(subscriber || ': ' || last_error, ', ')
+				FROM events.outbox_failures WHERE dead AND published_at IS NULL`)
+			w.shell(retry+" && "+run, `"delivered":1`)
+			awaitNoWorker(t, w.db)
+			w.shell("outbox group forget ''")
+
 			w.db.Exec(t, "TRUNCATE events.outbox CASCADE; SELECT setval('events.outbox_id_seq', 4710)")
 			analytics, _ := w.failing(422, "--group", "billing")
 			w.shell(discard + ` --subscriber billing/analytics && printf '{"id": 47' >> discarded.ndjson`)

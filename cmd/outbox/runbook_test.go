@@ -358,11 +358,13 @@ func (w *walkthrough) failing(status int32, args ...string) (*endpoint, *running
 	return analytics, worker
 }
 
-// settled waits until all events have published_at, and the given number of failures is stored.
+// settled waits until the given number of failures is stored, and all other events have
+// published_at. The failed events must not have it.
 func (w *walkthrough) settled(failures int) {
 	w.t.Helper()
-	eventually(w.t, w.db, 0, "SELECT count(*) FROM events.outbox WHERE published_at IS NULL")
 	eventually(w.t, w.db, failures, "SELECT count(*) FROM events.outbox_owed")
+	eventually(w.t, w.db, 0, unsettledEvents)
+	eventually(w.t, w.db, failures, "SELECT count(*) FROM events.outbox_owed w JOIN events.outbox e ON e.id = w.outbox_id WHERE e.published_at IS NULL")
 }
 
 // stop ends a worker, and waits until the server has noticed.

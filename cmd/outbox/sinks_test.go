@@ -15,7 +15,6 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
-	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 func TestSeveralSinks(t *testing.T) {
@@ -31,11 +30,14 @@ func TestSeveralSinks(t *testing.T) {
 		startWorker(t, db, "--sink", "receipts="+healthy.URL+"?a=b", "--sink", "analytics="+away.URL)
 		const events = 20
 		insert(t, db, events)
-		eventually(t, db, events, published)
+		eventually(t, db, events, "SELECT count(*) FROM events.outbox e, events.outbox_bit('app/receipts', e.id)")
 		if n := received.Load(); n != events {
 			t.Errorf("the healthy one received %d events", n)
 		}
 		eventually(t, db, "app/analytics", "SELECT string_agg(DISTINCT subscriber, ',') FROM events.outbox_failures")
+		if n := query[int](t, db, published); n != 0 {
+			t.Errorf("%d events have published_at, although analytics has accepted none", n)
+		}
 	})
 	t.Run("what cannot be told apart is refused", func(t *testing.T) {
 		t.Parallel()
@@ -122,15 +124,6 @@ func (m *flakyReceiver) waitFor(t *testing.T, n int) (again int) {
 // The test is not parallel. Its load saturates this process's scheduler, which slows the in-process
 // proxies of other tests until their connections time out.
 func TestSinksWhenKilled(t *testing.T) {
-	testSinksWhenKilled(t, testGroup)
-}
-
-func TestUnnamedSinksWhenKilled(t *testing.T) {
-	tier.In(t, tier.Slow)
-	testSinksWhenKilled(t, "")
-}
-
-func testSinksWhenKilled(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	receipts := newFlakyReceiver(t)
 	analytics := newFlakyReceiver(t)
@@ -142,7 +135,7 @@ func testSinksWhenKilled(t *testing.T, g workerGroup) {
 			SELECT 'invoice', md5((i % 20)::text)::uuid, 'InvoicePaid', jsonb_build_object('version', 1, 'data', jsonb_build_object('n', i, 'of', i % 20))
 			FROM generate_series($1::int, $1::int + $2::int - 1) i`, from, events)
 	}
-	args := []string{"run", g.flag(), "--sink", "receipts=" + receipts.URL, "--sink", "analytics=" + analytics.URL}
+	args := []string{"run", "--sink", "receipts=" + receipts.URL, "--sink", "analytics=" + analytics.URL}
 	killed := process(t, []string{"DATABASE_URL=" + db.URL}, args...)
 	begin(t, killed)
 	publish(0)
@@ -160,7 +153,7 @@ func testSinksWhenKilled(t *testing.T, g workerGroup) {
 	}
 	analytics.broken.Store(false)
 	// Without a retry, the events would wait for a minute.
-	outboxOn(t, db, "events", "retry", "--subscriber", g.subscriber("analytics"), "--yes")
+	outboxOn(t, db, "events", "retry", "--subscriber", "app/analytics", "--yes")
 	analytics.waitFor(t, 2*events)
 	eventually(t, db, 0, "SELECT count(*)::int FROM events.outbox_owed")
 }
@@ -186,13 +179,9 @@ func TestSinkTypes(t *testing.T) {
 // unnoticed.
 func TestTypesThatNoSinkWants(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testTypesThatNoSinkWants)
-}
-
-func testTypesThatNoSinkWants(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	some := newFlakyReceiver(t)
-	startWorker(t, db, g.flag(), "--sink", "some="+some.URL, "--sink-types", "some=InvoicePayed")
+	startWorker(t, db, "--sink", "some="+some.URL, "--sink-types", "some=InvoicePayed")
 	execSQL(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('invoice', gen_random_uuid(), 'InvoicePaid', '{}')`)
 	eventually(t, db, 1, "SELECT count(*)::int FROM events.outbox_failures WHERE subscriber = '' AND last_error LIKE 'no subscriber for event type%'")
 }
@@ -217,15 +206,6 @@ func TestDryRun(t *testing.T) {
 //
 // The test is not parallel, for the same reason as [TestSinksWhenKilled].
 func TestReplicasWhenKilled(t *testing.T) {
-	testReplicasWhenKilled(t, testGroup)
-}
-
-func TestUnnamedReplicasWhenKilled(t *testing.T) {
-	tier.In(t, tier.Slow)
-	testReplicasWhenKilled(t, "")
-}
-
-func testReplicasWhenKilled(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	receipts := newFlakyReceiver(t)
 	type replica struct {
@@ -233,7 +213,7 @@ func testReplicasWhenKilled(t *testing.T, g workerGroup) {
 		log *output
 	}
 	start := func() replica {
-		cmd := process(t, []string{"DATABASE_URL=" + db.URL}, "run", g.flag(), "--sink", "receipts="+receipts.URL, "--log-format", "json")
+		cmd := process(t, []string{"DATABASE_URL=" + db.URL}, "run", "--sink", "receipts="+receipts.URL, "--log-format", "json")
 		log := begin(t, cmd)
 		log.waitFor(t, contains(`"message":"ready"`))
 		return replica{cmd, log}
@@ -285,5 +265,5 @@ func TestDryRunKnowsOtherGroups(t *testing.T) {
 	outboxOn(t, db, "audit", "create").succeeds(t)
 	startWorker(t, db, "--sink", "discard", "--group", "books", "--audit")
 	eventually(t, db, 1, "SELECT count(*) FROM events.outbox_group WHERE stamps")
-	outboxOn(t, db, "run", inUnnamedGroup, "--sink", "discard", "--dry-run").fails(t, cli.ExitFailure, "group books audits events")
+	outboxOn(t, db, "run", "--sink", "discard", "--audit", "--dry-run").fails(t, cli.ExitFailure, "group books audits events")
 }

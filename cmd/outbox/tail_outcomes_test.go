@@ -9,22 +9,15 @@ import (
 
 func TestTailShowsOutcomes(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testTailShowsOutcomes)
-}
-
-func testTailShowsOutcomes(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	r := newAnswering(t, 422)
-	startWorker(t, db, g.flag(), "--sink", r.URL)
+	startWorker(t, db, "--sink", r.URL)
 	const width = 80
 	all := startOnTerminal(t, db, width, []string{"NO_COLOR=1"}, "tail")
 	failures := start(t, db, strings.NewReader(""), "tail", "--failed", "--error-contains", "POSITIVE")
 	sent := start(t, db, strings.NewReader(""), "tail", "--state", "published", "-o", "json")
 	insert(t, db, 1)
-	failed := "  1  dead               InvoicePaid  422 amount must be positive"
-	if g != "" {
-		failed = "  1  dead               InvoicePaid  app/webhook: 422 amount must b…"
-	}
+	const failed = "  1  dead               InvoicePaid  app/webhook: 422 amount must b…"
 	shownLines(t, strings.ReplaceAll(all.stdout.waitFor(t, contains(failed)), "\r\n", "\n"), width)
 	failures.stdout.waitFor(t, contains("  1  dead       -       InvoicePaid  invoice/"))
 

@@ -27,8 +27,8 @@ func TestUpgrade(t *testing.T) {
 	old := buildRelease(t, lastCommit)
 	for name, story := range map[string]func(*rollout, build){
 		"a group, and back":      upgradeAndRollBack,
-		"one subscriber":         func(r *rollout, old build) { share(r, old, "a") },
-		"several subscribers":    func(r *rollout, old build) { share(r, old, "a", "b", "c") },
+		"one subscriber":         func(r *rollout, old build) { takeTurns(r, old, "a") },
+		"several subscribers":    func(r *rollout, old build) { takeTurns(r, old, "a", "b", "c") },
 		"back to stay":           func(r *rollout, old build) { rollBack(r, old, false) },
 		"back and forward again": func(r *rollout, old build) { rollBack(r, old, true) },
 		"named groups":           upgradeGroups,
@@ -79,21 +79,21 @@ func upgradeAndRollBack(r *rollout, old build) {
 	r.finish(old, "a", "b")
 }
 
-// Old and new replicas share the work.
-func share(r *rollout, old build, sinks ...string) {
-	first := r.worker(old, "", sinks...)
+// Without a group, the replicas of one release stand by while the other release delivers.
+func takeTurns(r *rollout, old build, sinks ...string) {
+	running := r.worker(old, "", sinks...)
 	r.causeFailures(sinks...)
 	r.do(thisBuild, "migrate up")
-	second := r.worker(thisBuild, "", sinks...)
-	r.flows(first, "a")
-	r.flows(second, "a")
-	first.stop()
-	r.causeFailures(sinks...)
-	third := r.worker(old, "", sinks...)
-	r.flows(third, "a")
-	second.stop()
-	r.causeFailures(sinks...)
-	r.flows(r.worker(thisBuild, "", sinks...), "a")
+	for _, next := range []build{thisBuild, old, thisBuild} {
+		previous := running
+		running = r.worker(next, "", sinks...)
+		r.flows(previous, "a")
+		if n := r.calls(running, "a"); n > 0 {
+			r.Errorf("worker %s has sent %d events beside the other release", running.number, n)
+		}
+		previous.stop()
+		r.causeFailures(sinks...)
+	}
 	r.finish(thisBuild, sinks...)
 }
 

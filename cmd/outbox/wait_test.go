@@ -54,10 +54,7 @@ func testWaitForTheOutcome(t *testing.T, g workerGroup) {
 	r := newAnswering(t, http.StatusUnprocessableEntity)
 	startWorker(t, db, g.flag(), "--sink", r.URL)
 	eventually(t, db, 2, "SELECT count(*) FROM events.outbox_failures WHERE dead")
-	reason := "422 amount must be positive"
-	if g != "" {
-		reason = g.subscriber("webhook") + ": " + reason
-	}
+	reason := g.subscriber("webhook") + ": 422 amount must be positive"
 	o := retry()
 	if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "\n0 of 2 delivered, 2 failed again\n  1 InvoicePaid: "+reason+"\n") || o.stderr != "outbox: 2 events failed again\n" {
 		t.Errorf("%+v", o)
@@ -95,16 +92,12 @@ func TestResend(t *testing.T) {
 
 func TestPass(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, testPass)
-}
-
-func testPass(t *testing.T, g workerGroup) {
 	db := pgtest.Database(t)
 	ids := insert(t, db, 3)
 	execSQL(t, db, "UPDATE events.outbox SET aggregate_id = $1", uuid.UUID{1})
 	execSQL(t, db, "UPDATE events.outbox SET retry_count = 1, last_error = 'boom', next_retry_at = now() + interval '1 h' WHERE id = $1", ids[0])
-	g.adoptFailures(t, db, "discard")
-	startWorker(t, db, g.flag(), "--sink", "discard")
+	workerGroup(testGroup).adoptFailures(t, db, "discard")
+	startWorker(t, db, "--sink", "discard")
 	if text := outboxOn(t, db, "events", "show", fmt.Sprint(ids[1])).succeeds(t).stdout; !strings.Contains(text, "held") {
 		t.Errorf("%s", text)
 	}

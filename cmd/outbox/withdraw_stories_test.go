@@ -21,6 +21,13 @@ type operatorStory struct {
 	group workerGroup
 }
 
+// newStory begins a parallel test's story in [testGroup].
+func newStory(t *testing.T) operatorStory {
+	t.Parallel()
+	return operatorStory{t, pgtest.Database(t), testGroup}
+}
+
+// inStories runs a story in a named group and in the unnamed group.
 func inStories(t *testing.T, story func(s operatorStory)) {
 	t.Parallel()
 	inBothGroups(t, func(t *testing.T, g workerGroup) { story(operatorStory{t, pgtest.Database(t), g}) })
@@ -110,36 +117,28 @@ func (s operatorStory) answer(id int, subscriber, want string) {
 	}
 }
 
-// keepEvents registers another group, for which a discard leaves the events in the table.
-func (s operatorStory) keepEvents() {
-	s.t.Helper()
-	s.do("run --once --group audit --sink all=discard")
-}
-
 func TestWithdrawalAcrossARollback(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("mail=Paid,Wrong", "")
-		s.publish("Paid", "Wrong", "Paid", "Wrong")
-		s.deploy("mail=Paid", "1 3")
-		s.publish("Wrong")
-		action := s.withdraw("", "made 3 dead letters")
-		s.do("status", "3 withdrawn events")
-		s.do("dead retry --all --dry-run", "would retry 0", "skipping 3 withdrawn events", "dead retry "+action)
-		s.deploy("mail=Paid,Wrong", "")
-		s.sendByFilters("mail", "skipping 3 withdrawn events")
-		s.deploy("mail=Paid,Wrong", "1 3")
-		s.answer(2, "mail", "outstanding, withdrawn")
+	s := newStory(t)
+	s.deploy("mail=Paid,Wrong", "")
+	s.publish("Paid", "Wrong", "Paid", "Wrong")
+	s.deploy("mail=Paid", "1 3")
+	s.publish("Wrong")
+	action := s.withdraw("", "made 3 dead letters")
+	s.do("status", "3 withdrawn events")
+	s.do("dead retry --all --dry-run", "would retry 0", "skipping 3 withdrawn events", "dead retry "+action)
+	s.deploy("mail=Paid,Wrong", "")
+	s.sendByFilters("mail", "skipping 3 withdrawn events")
+	s.deploy("mail=Paid,Wrong", "1 3")
+	s.answer(2, "mail", "outstanding, withdrawn")
 
-		s.do("dead retry --yes "+action, "retrying 3 events")
-		s.deploy("mail=Paid,Wrong", "2 4 5")
-		s.answer(2, "mail", "delivered")
-		s.do("subscriber replay @mail --since 1d --yes", "5 events")
-	})
+	s.do("dead retry --yes "+action, "retrying 3 events")
+	s.deploy("mail=Paid,Wrong", "2 4 5")
+	s.answer(2, "mail", "delivered")
+	s.do("subscriber replay @mail --since 1d --yes", "5 events")
 }
 
 func TestWithdrawalAfterItsDiscard(t *testing.T) {
 	inStories(t, func(s operatorStory) {
-		s.keepEvents()
 		s.deploy("mail=Paid,Wrong", "")
 		s.publish("Paid")
 		s.deploy("mail=Paid,Wrong", "1")
@@ -192,111 +191,107 @@ func TestWithdrawalBeforeTheFirstSubscriber(t *testing.T) {
 	})
 }
 
+// A new subscriber gets an event that was withdrawn from only one subscriber, if another has yet to
+// read it.
 func TestWithdrawalAndLaterSubscribers(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("mail=Wrong ledger=Paid", "")
-		s.publish("Wrong")
-		s.withdraw("")
-		s.publish("Wrong")
-		s.withdraw("--subscriber @mail")
-		s.deploy("mail=Wrong ledger=Paid late=Wrong", "2")
-		s.answer(1, "late", "outstanding, withdrawn")
-		s.answer(2, "late", "delivered")
-	})
+	s := newStory(t)
+	s.deploy("mail=Wrong ledger=Wrong", "")
+	s.publish("Wrong")
+	s.withdraw("")
+	s.publish("Wrong")
+	s.withdraw("--subscriber @mail")
+	s.deploy("mail=Wrong ledger=Wrong late=Wrong", "2")
+	s.answer(1, "late", "not_subscribed, withdrawn") // It skips what is dead for all others.
+	s.answer(2, "late", "delivered")
 }
 
 func TestWithdrawalNamesWhatItLeaves(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("mail=Wrong", "")
-		s.publish("Wrong", "Wrong")
-		execSQL(s.t, s.db, `SELECT events.schedule(t || ' 1', now() + interval '1 day', 'order', 1, t, '{}')
+	s := newStory(t)
+	s.deploy("mail=Wrong", "")
+	s.publish("Wrong", "Wrong")
+	execSQL(t, s.db, `SELECT events.schedule(t || ' 1', now() + interval '1 day', 'order', 1, t, '{}')
 			FROM unnest('{Wrong,Paid}'::text[]) t`)
-		s.do("events pass 1 --yes")
-		const scheduled = "`outbox scheduled cancel 'Wrong 1'`"
-		if said := s.do("events pass --type Wrong --yes", "pending will still be sent", scheduled); strings.Contains(said, "still") {
-			s.t.Errorf("a pass without --state has its notes on standard output: %s", said)
-		}
-		s.withdraw("", "made 1 dead letter", "1 matching dead letter", scheduled)
-		s.do("dead retry --all --dry-run", "would retry 1 dead letter", "skipping 1 withdrawn event")
-		s.do("events pass --state dead --type Wrong --yes", "made 1 dead letter")
-		s.do("dead retry --all --dry-run", "would retry 0", "skipping 2 withdrawn events")
-		if listed := s.do("events list --state withdrawn"); strings.Count(listed, "withdrawn") != 2 {
-			s.t.Errorf("want two withdrawn events:\n%s", listed)
-		}
-	})
+	s.do("events pass 1 --yes")
+	const scheduled = "`outbox scheduled cancel 'Wrong 1'`"
+	if said := s.do("events pass --type Wrong --yes", "pending will still be sent", scheduled); strings.Contains(said, "still") {
+		t.Errorf("a pass without --state has its notes on standard output: %s", said)
+	}
+	s.withdraw("", "made 1 dead letter", "1 matching dead letter", scheduled)
+	s.do("dead retry --all --dry-run", "would retry 1 dead letter", "skipping 1 withdrawn event")
+	s.do("events pass --state dead --type Wrong --yes", "made 1 dead letter")
+	s.do("dead retry --all --dry-run", "would retry 0", "skipping 2 withdrawn events")
+	if listed := s.do("events list --state withdrawn"); strings.Count(listed, "withdrawn") != 2 {
+		t.Errorf("want two withdrawn events:\n%s", listed)
+	}
 }
 
 // The previous release has logged a withdrawal as a pass, without a row that marks it.
 func TestWithdrawalOfThePreviousRelease(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("mail=Wrong", "")
-		s.publish("Wrong")
-		action := s.withdraw("")
-		execSQL(s.t, s.db, "DELETE FROM events.outbox_action WHERE verb <> 'pass'")
-		s.sendByFilters("mail", "skipping 1 withdrawn event")
-		s.deploy("mail=Wrong", "")
-		s.do("dead retry --yes " + action)
-		s.deploy("mail=Wrong", "1")
-	})
+	s := newStory(t)
+	s.deploy("mail=Wrong", "")
+	s.publish("Wrong")
+	action := s.withdraw("")
+	execSQL(t, s.db, "DELETE FROM events.outbox_action WHERE verb <> 'pass'")
+	s.sendByFilters("mail", "skipping 1 withdrawn event")
+	s.deploy("mail=Wrong", "")
+	s.do("dead retry --yes " + action)
+	s.deploy("mail=Wrong", "1")
 }
 
 func TestEndingAReplayTakesNoFirstDelivery(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("mail=Paid,Odd", "")
-		s.publish("Paid", "Odd", "Paid")
-		s.deploy("mail=Paid", "1 3")
-		s.do("pause @mail")
-		s.do("subscriber replay @mail --since 1d --yes", "2 events")
-		s.deploy("mail=Paid,Odd", "") // queues event 2
-		s.do("subscriber replay @mail --since 1d --yes")
-		s.publish("Paid")
-		s.deploy("post=Paid,Odd --sink-former-name=post=mail", "")
-		s.do("status", "post is replaying", "events pass --state replayed")
-		s.do("events pass --state replayed --subscriber @post --yes", "took 2 events out of a replay")
-		s.do("resume @post")
-		s.deploy("post=Paid,Odd", "2 4")
-		s.do("dead retry --all --yes", "no events match")
-		s.answer(1, "post", "delivered")
-		s.do("subscriber replay @post --since 1d --yes")
-		s.deploy("post=Paid,Odd", "1 2 3 4")
-	})
+	s := newStory(t)
+	s.deploy("mail=Paid,Odd", "")
+	s.publish("Paid", "Odd", "Paid")
+	s.deploy("mail=Paid", "1 3")
+	s.do("pause @mail")
+	s.do("subscriber replay @mail --since 1d --yes", "2 events")
+	s.deploy("mail=Paid,Odd", "") // queues event 2
+	s.do("subscriber replay @mail --since 1d --yes")
+	s.publish("Paid")
+	s.deploy("post=Paid,Odd --sink-former-name=post=mail", "")
+	s.do("status", "post is replaying", "events pass --state replayed")
+	s.do("events pass --state replayed --subscriber @post --yes", "took 2 events out of a replay")
+	s.do("resume @post")
+	s.deploy("post=Paid,Odd", "2 4")
+	s.do("dead retry --all --yes", "no events match")
+	s.answer(1, "post", "delivered")
+	s.do("subscriber replay @post --since 1d --yes")
+	s.deploy("post=Paid,Odd", "1 2 3 4")
 }
 
 func TestEndingAReplayAfterAMove(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("other=Rare mail=Paid,Odd", "")
-		s.publish("Odd")
-		s.deploy("other=Rare mail=Paid,Odd", "1")
-		s.do("pause @mail")
-		s.do("pause @other")
-		s.do("subscriber replay @mail --since 1d --yes")
-		s.publish("Odd")
-		const moved = "mail=Paid other=Rare,Odd --sink-former-subscriber=other=mail"
-		s.deploy(moved, "")
-		s.do("events pass --state replayed --yes", "took 1 event out")
-		s.do("resume @other")
-		s.deploy(moved, "2")
-		s.answer(1, "mail", "delivered")
-		s.answer(1, "other", "not_subscribed")
-	})
+	s := newStory(t)
+	s.deploy("other=Rare mail=Paid,Odd", "")
+	s.publish("Odd")
+	s.deploy("other=Rare mail=Paid,Odd", "1")
+	s.do("pause @mail")
+	s.do("pause @other")
+	s.do("subscriber replay @mail --since 1d --yes")
+	s.publish("Odd")
+	const moved = "mail=Paid other=Rare,Odd --sink-former-subscriber=other=mail"
+	s.deploy(moved, "")
+	s.do("events pass --state replayed --yes", "took 1 event out")
+	s.do("resume @other")
+	s.deploy(moved, "2")
+	s.answer(1, "mail", "delivered")
+	s.answer(1, "other", "not_subscribed")
 }
 
 // A replay's failures end with it. Those of first deliveries and of earlier requests stay.
 func TestEndingAReplayThatHasFailed(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("mail=Paid", "")
-		s.publish("Paid", "Paid", "Paid")
-		s.deploy("mail=Paid", "1 2 3")
-		s.do("events resend 1 --yes")
-		s.do("events pass 1 --yes")
-		s.publish("Paid")
-		s.do("subscriber replay @mail --since 1d --yes", "2 events")
-		s.do("events pass 2 4 --yes")
-		s.do("events pass --state replayed --yes", "took 2 events out")
-		s.deploy("mail=Paid", "")
-		s.do("dead retry --all --yes", "retrying 2 events")
-		s.deploy("mail=Paid", "1 4")
-	})
+	s := newStory(t)
+	s.deploy("mail=Paid", "")
+	s.publish("Paid", "Paid", "Paid")
+	s.deploy("mail=Paid", "1 2 3")
+	s.do("events resend 1 --yes")
+	s.do("events pass 1 --yes")
+	s.publish("Paid")
+	s.do("subscriber replay @mail --since 1d --yes", "2 events")
+	s.do("events pass 2 4 --yes")
+	s.do("events pass --state replayed --yes", "took 2 events out")
+	s.deploy("mail=Paid", "")
+	s.do("dead retry --all --yes", "retrying 2 events")
+	s.deploy("mail=Paid", "1 4")
 }
 
 func TestWithdrawalAndReplayFollowAGroupsName(t *testing.T) {
@@ -318,8 +313,7 @@ func TestWithdrawalAndReplayFollowAGroupsName(t *testing.T) {
 }
 
 func TestRetryForADroppedType(t *testing.T) {
-	t.Parallel()
-	s := operatorStory{t, pgtest.Database(t), testGroup}
+	s := newStory(t)
 	s.deploy("mail=Paid,Odd", "")
 	s.publish("Odd")
 	s.do("events pass 1 --yes")
@@ -329,8 +323,7 @@ func TestRetryForADroppedType(t *testing.T) {
 
 // The previous release's replay sent discarded events, and did not record its start.
 func TestWithdrawalThatThePreviousReleaseHasReplayed(t *testing.T) {
-	t.Parallel()
-	s := operatorStory{t, pgtest.Database(t), testGroup}
+	s := newStory(t)
 	s.deploy("mail=Wrong", "")
 	s.publish("Wrong")
 	s.do("dead discard --yes " + s.withdraw(""))
@@ -341,8 +334,7 @@ func TestWithdrawalThatThePreviousReleaseHasReplayed(t *testing.T) {
 
 // The previous release has replayed a discarded event, and has ended that replay with a pass.
 func TestWithdrawalInAReplayThatThePreviousReleaseHasEnded(t *testing.T) {
-	t.Parallel()
-	s := operatorStory{t, pgtest.Database(t), testGroup}
+	s := newStory(t)
 	s.deploy("mail=Wrong", "")
 	s.publish("Wrong")
 	s.do("dead discard --yes " + s.withdraw(""))
@@ -352,49 +344,47 @@ func TestWithdrawalInAReplayThatThePreviousReleaseHasEnded(t *testing.T) {
 	s.deploy("mail=Wrong", "")
 }
 
-func TestWithdrawalWhoseDiscardHasDeletedTheEvents(t *testing.T) {
-	t.Parallel()
-	s := operatorStory{t, pgtest.Database(t), ""}
+func TestWithdrawalWhoseEventsAreArchived(t *testing.T) {
+	s := newStory(t)
 	s.deploy("mail=Wrong", "")
 	s.publish("Wrong")
 	action := s.withdraw("")
 	s.do("dead discard --yes " + action)
+	s.deploy("mail=Wrong", "")
+	s.do("archive --older-than 1ns", "deleted 1 event")
 	s.do("events resend --yes "+action, "no events match", "putting-an-event-back")
 }
 
 func TestWithdrawalBesideAReplay(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("mail=Wrong", "")
-		s.publish("Wrong")
-		s.deploy("mail=Wrong", "1")
-		s.do("subscriber replay @mail --since 1d --yes")
-		s.publish("Wrong")
-		s.withdraw("", "only taken out of it", "made 1 dead letter, and took 1 event out")
-		s.deploy("mail=Wrong", "")
-		s.answer(1, "mail", "delivered")
-		s.answer(2, "mail", "outstanding, withdrawn")
-	})
+	s := newStory(t)
+	s.deploy("mail=Wrong", "")
+	s.publish("Wrong")
+	s.deploy("mail=Wrong", "1")
+	s.do("subscriber replay @mail --since 1d --yes")
+	s.publish("Wrong")
+	s.withdraw("", "only taken out of it", "made 1 dead letter, and took 1 event out")
+	s.deploy("mail=Wrong", "")
+	s.answer(1, "mail", "delivered")
+	s.answer(2, "mail", "outstanding, withdrawn")
 }
 
 func TestWaitForStoppedEvents(t *testing.T) {
-	inStories(t, func(s operatorStory) {
-		s.deploy("mail=Paid", "")
-		s.publish("Paid")
-		s.deploy("mail=Paid", "1")
-		waited := make(chan outcome)
-		go func() { waited <- outboxOn(s.t, s.db, "events", "resend", "1", "--yes", "--wait") }()
-		eventually(s.t, s.db, 1, "SELECT count(*) FROM events.outbox_owed")
-		s.do("events pass --state replayed --yes")
-		o := <-waited
-		if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "0 of 1 delivered, 1 stopped by an operator") {
-			s.t.Errorf("%+v", o)
-		}
-	})
+	s := newStory(t)
+	s.deploy("mail=Paid", "")
+	s.publish("Paid")
+	s.deploy("mail=Paid", "1")
+	waited := make(chan outcome)
+	go func() { waited <- outboxOn(t, s.db, "events", "resend", "1", "--yes", "--wait") }()
+	eventually(t, s.db, 1, "SELECT count(*) FROM events.outbox_owed")
+	s.do("events pass --state replayed --yes")
+	o := <-waited
+	if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "0 of 1 delivered, 1 stopped by an operator") {
+		t.Errorf("%+v", o)
+	}
 }
 
 func TestWithdrawalNamesRunningSubscribers(t *testing.T) {
-	t.Parallel()
-	s := operatorStory{t, pgtest.Database(t), testGroup}
+	s := newStory(t)
 	receiver := newAnswering(t, http.StatusInternalServerError)
 	startWorker(t, s.db, s.group.flag(), "--sink", "mail="+receiver.URL)
 	s.publish("Wrong")

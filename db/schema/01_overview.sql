@@ -9,11 +9,9 @@
 --      new id at the commit if a later one has overtaken it (04_publishing_order.sql).
 --   3. A worker hands the event to each of its subscribers (06_subscribers.sql), and sets their
 --      bits in outbox_mark. A failure also adds a row to outbox_owed (07_progress.sql).
---   4. A worker sets published_at once the event has the bits of all subscribers.
+--   4. A worker sets published_at once the event has the bits of all subscribers, and no owed row.
+--      Until then, its retry columns mirror the worst failure (07_retry_columns.sql).
 --   5. The archive deletes the old event, unless a trigger protects it (10_deleting.sql).
---
--- Workers without a group name form the unnamed group. If that group has only one subscriber, this
--- "lone subscriber" records its progress and failures in the event's own row instead.
 --
 -- Planner hints. A queue's statistics are often stale, and may say that a large table is empty.
 -- Many functions therefore switch off sorts and sequential scans, and force an index:

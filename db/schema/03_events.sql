@@ -14,7 +14,7 @@ INSERT INTO events.outbox_meta (adopted)
 VALUES (to_regclass('events.outbox') IS NOT NULL);
 
 -- One row for each event. The events of an aggregate are delivered in the order of their ids. The
--- last three columns record the failures of a lone subscriber. All others use outbox_owed.
+-- last three columns show the event's worst failure: see 07_retry_columns.sql.
 -- export: events-table
 CREATE TABLE IF NOT EXISTS events.outbox (
     id              BIGSERIAL PRIMARY KEY,
@@ -111,7 +111,7 @@ BEGIN
     RAISE EXCEPTION 'events.outbox: retry_count of event % would fall from % to %; it never falls',
         OLD.id, OLD.retry_count, NEW.retry_count
         USING ERRCODE = 'check_violation',
-              HINT = 'Set next_retry_at to retry an event, and leave retry_count.';
+              HINT = 'To retry an event, run outbox events retry or outbox dead retry.';
 END
 $$;
 

@@ -1,6 +1,6 @@
 -- GROUPS AND SUBSCRIBERS
 
--- The named groups. A group is the workers of one service.
+-- The groups. A group is the workers of one service. The unnamed group has a row only for `stamps`.
 CREATE TABLE events.outbox_group (
     name    TEXT PRIMARY KEY,
     number  SMALLINT NOT NULL,  -- added to the keys of its advisory locks; the unnamed group uses 0
@@ -21,9 +21,9 @@ CREATE TABLE events.outbox_subscriber (
     types           TEXT[],                         -- as subscribed; NULL: not known
     patterns        TEXT[] NOT NULL DEFAULT '{%}',  -- the types as patterns for LIKE ANY
 
-    -- The subscriber skips events whose published_at is before `since`, which is normally infinity
-    -- in the unnamed group, and -infinity in a named group. A finite time asks for a backfill, a
-    -- walk through the table that turns the time into bits or owed rows.
+    -- The subscriber skips events whose published_at is before `since`. Without a checkpoint, a
+    -- finite time asks for a backfill, a walk through the table that turns the time into bits.
+    -- Infinity makes a row reader (07_retry_columns.sql).
     since           TIMESTAMPTZ NOT NULL DEFAULT 'infinity',
     walked          BIGINT,       -- the id that the backfill has reached
     missing_since   TIMESTAMPTZ,  -- when its group started without it
@@ -32,8 +32,8 @@ CREATE TABLE events.outbox_subscriber (
     -- that sees a new number drops its queued events.
     erasures        BIGINT NOT NULL DEFAULT 0,
 
-    -- The adopted dead letters that a subscriber of a named group has skipped. It gets them when an
-    -- operator retries them.
+    -- The adopted dead letters that the subscriber has skipped. It gets them when an operator
+    -- retries them.
     withheld        INT8MULTIRANGE NOT NULL DEFAULT '{}',
 
     -- The checkpoint (08_checkpoints.sql).

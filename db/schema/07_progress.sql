@@ -7,8 +7,7 @@
 --   onward   the patterns match the type, and an earlier event of the aggregate has an onward row
 
 -- One bit for each subscriber and event. A worker sets the bit when the subscriber has handled,
--- skipped or failed the event. A lone subscriber needs no bits, because the event's own row records
--- its progress. Half of each page stays free for the frequent updates.
+-- skipped or failed the event. Half of each page stays free for the frequent updates.
 CREATE TABLE events.outbox_mark (
     subscriber  TEXT NOT NULL
                 REFERENCES events.outbox_subscriber (name) ON UPDATE CASCADE ON DELETE CASCADE,
@@ -46,8 +45,8 @@ ON events.outbox_owed (subscriber, outbox_id)
 WHERE onward AND isfinite(next_retry_at);
 
 -- Enforces two rules for new owed rows:
---   1. An event does not count as having no subscriber if a named group wants it, or if a missing
---      subscriber has handled it. That subscriber would claim the event again when it returns.
+--   1. An event does not count as having no subscriber if a subscriber wants it, even a missing
+--      one. A row reader gets no such event, so it counts only if it has marked the event.
 --   2. An onward row replaces a plain row. ON CONFLICT DO NOTHING would lose the later events.
 CREATE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
@@ -66,7 +65,7 @@ BEGIN
             SELECT FROM (SELECT o.event_type FROM events.outbox o
                          WHERE o.id = ANY (ARRAY[NEW.outbox_id]) ORDER BY o.id OFFSET 0) e,
                         events.outbox_subscriber s
-            WHERE (s.group_name <> ''
+            WHERE (s.since < 'infinity'
                    OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))
               AND e.event_type LIKE ANY (s.patterns))
         THEN NEW END;
@@ -144,9 +143,8 @@ AS $$
 $$;
 
 -- Returns the events of an aggregate, up to last_id, that block its later events for a subscriber.
--- Those are the owed events except dead letters, and in the unnamed group also the events whose own
--- row is in retry. `replayed` means that the event has not failed, and is due. The caller must
--- switch sorting off.
+-- Those are the owed events except dead letters. `replayed` means that the event has not failed,
+-- and is due. The caller must switch sorting off. Only workers of schema 28 pass false as `named`.
 CREATE FUNCTION events.outbox_blockers(
     subscriber_name TEXT, named BOOLEAN, of_type TEXT, of_id UUID, last_id BIGINT)
 RETURNS TABLE (event_id BIGINT, replayed BOOLEAN)
@@ -241,13 +239,16 @@ DECLARE
     r RECORD;
     owed TID[];
 BEGIN
-    IF cardinality(owed_ids) > 0 THEN
+    IF cardinality(owed_ids) > 0 THEN -- a failure, or the end of one, changes the mirror
         PERFORM FROM events.outbox e
         WHERE e.id = ANY
             (ARRAY(SELECT o.id
                    FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
-                   WHERE o.old_count < 0 AND o.delay_us > -2))
-        ORDER BY e.id FOR KEY SHARE;
+                   WHERE o.old_count >= 0 OR o.delay_us > -2))
+          AND (COALESCE(e.published_at, 'infinity') = 'infinity'
+               OR e.id = ANY (ARRAY(SELECT o.id FROM unnest(owed_ids, delays_us) o (id, delay_us)
+                                    WHERE o.delay_us > -2)))
+        ORDER BY e.id FOR NO KEY UPDATE;
     END IF;
 
     IF server <> pg_postmaster_start_time() OR identities <> (
@@ -405,7 +406,7 @@ BEGIN
         WHERE o.id = ANY (ids)
           AND ((o.published_at IS NULL
                 OR EXISTS (SELECT FROM events.outbox_subscriber s
-                           WHERE s.name = subscriber_name AND s.group_name <> ''))
+                           WHERE s.name = subscriber_name AND s.since < 'infinity'))
                AND NOT EXISTS (SELECT FROM events.outbox_mark k
                                WHERE k.subscriber = subscriber_name AND k.block = o.id >> 10
                                  AND get_bit(k.bits, (o.id & 1023)::int) = 1)

@@ -30,8 +30,8 @@ END
 $$;
 
 -- Searches `ids` in ascending order for the events that a subscriber has not marked. It stops after
--- about `most` rows, and returns the id that it has reached, or NULL at the end. The unnamed group
--- ignores published events, and the dead letters in events.outbox.
+-- about `most` rows, and returns the id that it has reached, or NULL at the end. For a row reader
+-- or no subscriber, it ignores published events, and those whose row shows a dead letter.
 --
 -- After a backlog, outbox_unpublished_idx has many pages and few rows. With the usual
 -- random_page_cost, the planner would prefer outbox_pkey, which reads every event.
@@ -54,7 +54,7 @@ DECLARE
     scanned INTEGER;
     lacking BIGINT[];
 BEGIN
-    SELECT s.group_name <> '', s.since INTO named, since FROM events.outbox_subscriber s
+    SELECT s.since < 'infinity', s.since INTO named, since FROM events.outbox_subscriber s
     WHERE s.name = subscriber_name;
     unmarked := '{}';
     IF only_unpublished OR named IS NOT TRUE THEN

@@ -64,13 +64,6 @@ BEGIN
     END IF;
 
     IF TG_OP = 'DELETE' THEN
-        IF OLD.name = 'own-poller' AND OLD.types IS NULL THEN
-            UPDATE events.outbox SET next_retry_at = 'infinity'
-            WHERE published_at IS NULL AND retry_count >= 10
-              AND next_retry_at IS DISTINCT FROM 'infinity';
-            UPDATE events.outbox_meta SET adopted_up_to = (SELECT max(e.id) FROM events.outbox e)
-            WHERE singleton;
-        END IF;
         RETURN NULL;
     END IF;
     IF NEW.missing_since IS NOT NULL THEN
@@ -93,7 +86,7 @@ BEGIN
                COALESCE(last_awaited, '{}'),
                COALESCE(range_agg(int8range(u.first_id, NULLIF(u.last_id, 9223372036854775807),
                                             '[]')), '{}'),
-               CASE NEW.group_name WHEN '' THEN now() ELSE NEW.since END
+               CASE NEW.since WHEN 'infinity' THEN now() ELSE NEW.since END
         FROM events.outbox_ranges(events.outbox_checkpoint(NEW.name)) r,
              events.outbox_unmarked(NEW.name, r.first_id, r.last_id, 2147483647) u;
     END IF;
@@ -108,8 +101,7 @@ FOR EACH ROW
 EXECUTE FUNCTION events.outbox_follow_subscriber();
 
 -- Makes the period that outbox_follow_subscriber has just begun await those dropped types that are
--- in known_types. In the unnamed group, the period also gets the events that were published while
--- the subscriber was missing.
+-- in known_types. For a row reader, the period begins with the events that are unpublished now.
 CREATE FUNCTION events.outbox_keep_dropped() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
@@ -145,8 +137,8 @@ EXECUTE FUNCTION events.outbox_keep_dropped();
 -- and any change of the group's subscriptions resets it to NULL.
 --
 -- This function fails unless the subscriber still has the registration `token`, which then cannot
--- end before the caller's transaction does. A worker without subscribers passes an empty name. It
--- may write for as long as the unnamed group runs no subscriber.
+-- end before the caller's transaction does. The empty name is for a worker of schema 28 without
+-- subscribers, which may write for as long as the unnamed group runs no subscriber.
 CREATE FUNCTION events.outbox_fence(subscriber_name TEXT, token BIGINT) RETURNS BOOLEAN
 LANGUAGE plpgsql
 AS $$

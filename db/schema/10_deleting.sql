@@ -1,13 +1,14 @@
 -- DELETING EVENTS
 
 -- Makes a DELETE skip these events, with one warning, unless it is part of an erasure:
---   - an event that is undelivered to a named group, or to a subscriber that is or was missing
+--   - an event that is undelivered to a subscriber, even a missing one
 --   - an event that waits for a dropped type or for a standby
---   - a published event or dead letter that is owed to any subscriber
--- One statement checks all cases, because a failure turns a pending event into an owed one. A
--- skipped dead letter becomes published, since the unnamed group has discarded it.
+--   - an event that is owed to any subscriber
+--   - an unpublished event that the audit or OnPublished has yet to get
+-- One statement checks all cases, because a failure turns a pending event into an owed one.
 --
--- An event that is merely pending for the unnamed group's running subscribers is not protected.
+-- A row reader (07_retry_columns.sql) protects no event. Its dead letter becomes published if it
+-- is skipped, since the DELETE has discarded it.
 --
 -- If another table is renamed to events.outbox, outbox_owed refers to the former table until
 -- `outbox migrate up` repairs it. A DELETE there would cascade to the owed rows, so the former
@@ -31,34 +32,31 @@ BEGIN
     IF current_setting('outbox.erasing', true) = 'on' THEN
         RETURN OLD;
     END IF;
-    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s
-                   WHERE (s.since < 'infinity' OR s.group_name <> ''))
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.since < 'infinity')
        AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
     THEN
         RETURN OLD;
     END IF;
     IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
        OR EXISTS (SELECT FROM events.outbox_subscriber s
-           WHERE (s.since < 'infinity' OR s.group_name <> '')
+           WHERE s.since < 'infinity'
              AND OLD.event_type LIKE ANY (s.patterns)
              AND COALESCE(OLD.published_at, 'infinity') >= s.since
              AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
                            WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
-       OR EXISTS (SELECT
-           FROM ((SELECT o.subscriber FROM events.outbox_owed o
-                  WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
-                 UNION ALL
-                 (SELECT o.subscriber FROM events.outbox_owed o
-                  WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
-                    AND o.aggregate_id = OLD.aggregate_id
-                    AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
-                  ORDER BY o.aggregate_type OFFSET 0)) w
-           WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
-              OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s
-                                           WHERE s.group_name <> '')))
+       OR EXISTS (SELECT FROM events.outbox_owed o
+           WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
+       OR EXISTS (SELECT FROM events.outbox_owed o
+           WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
+             AND o.aggregate_id = OLD.aggregate_id
+             AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+           ORDER BY o.aggregate_type OFFSET 0)
+       OR OLD.published_at IS NULL AND EXISTS (SELECT FROM events.outbox_group g WHERE g.stamps)
+           AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s)
     THEN
         IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity'
            AND TG_RELID = to_regclass('events.outbox')
+           AND EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.since = 'infinity')
         THEN
             UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL
             WHERE e.ctid = OLD.ctid;

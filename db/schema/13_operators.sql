@@ -114,11 +114,11 @@ AS $$
                   WHERE o.id = ANY (ARRAY[w.outbox_id]) ORDER BY o.id OFFSET 0) e
     WHERE w.retry_count > 0 OR num_nonnulls(w.last_error) = 1 OR w.next_retry_at = 'infinity'
     UNION ALL
-    -- A failure in the event's own row belongs to the unnamed group.
+    -- The event's own row has a failure too, unless it is the mirror.
     SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.payload, e.occurred_at,
            e.retry_count, e.last_error, e.next_retry_at,
            (SELECT min(s.name) FROM events.outbox_subscriber s
-            WHERE s.group_name = '' AND s.missing_since IS NULL
+            WHERE s.since = 'infinity' AND s.missing_since IS NULL
               AND e.event_type LIKE ANY (s.patterns)
               AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
             HAVING count(*) = 1)
@@ -126,6 +126,7 @@ AS $$
           WHERE o.published_at IS NULL AND o.next_retry_at
               BETWEEN (SELECT '-infinity'::timestamptz) AND (SELECT 'infinity'::timestamptz)
           ORDER BY o.next_retry_at OFFSET 0) e
+    WHERE (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
 $$;
 
 -- One row for each delivery that is in retry or is a dead letter, in any group. The columns of

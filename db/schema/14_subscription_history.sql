@@ -16,7 +16,7 @@
 --     gaps between the ids of the backlog.
 --   - The event came from the inbox, and `WithReceived` changed, or differed between the
 --     subscriber's replicas or type patterns.
---   - The event was a dead letter when you gave the unnamed group a name.
+--   - The event was a dead letter in its own row when the subscriber stopped being a row reader.
 --   - A forgotten subscriber of the same name may have received the event, or the event's id may
 --     have been reused.
 --   - The event's own row shows ten failures, and `published_at` was then set without a recorded
@@ -81,16 +81,14 @@ BEGIN
     SELECT u.name, u.group_name, u.types, u.received, u.since, u.claims INTO STRICT s
     FROM events.outbox_subscriber u WHERE u.name = subscriber_name;
 
-    IF s.group_name <> '' THEN
+    IF s.since < 'infinity' THEN
         searched := events.outbox_checkpoint(s.name);
-    ELSIF s.since = 'infinity' THEN -- below the first unpublished event, published_at alone decides
+    ELSE -- below the first unpublished event, published_at alone decides for a row reader
         searched := int8multirange(int8range(
             COALESCE((SELECT e.id FROM events.outbox e
                       WHERE e.published_at IS NULL ORDER BY e.id LIMIT 1), newest),
             NULL));
         unread_ids := '{(,)}' - searched;
-    ELSE
-        searched := '{(,)}';
     END IF;
     SELECT unread_ids
            + COALESCE(range_agg(int8range(z.first_id, NULLIF(z.last_id, highest), '[]')), '{}'),
@@ -141,7 +139,7 @@ BEGIN
                   AND l.database = (SELECT d.oid FROM pg_database d
                                     WHERE d.datname = current_database())
                   AND l.pid <> pg_backend_pid()),
-        CASE s.group_name WHEN '' THEN LEAST(s.since, now()) ELSE s.since END,
+        CASE s.since WHEN 'infinity' THEN now() ELSE s.since END,
         unread_ids, maybe_unread_ids, owed_ids, maybe_owed_ids, unclaimed_ids);
 END
 $$;

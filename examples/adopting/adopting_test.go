@@ -30,6 +30,7 @@ type move struct {
 
 	retrying    transfer   // the poller's next attempt is hours away
 	deadLetters []transfer // no receipt may be sent for these
+	discarded   transfer   // a former dead letter
 	refunds     []transfer
 }
 
@@ -151,15 +152,15 @@ func (m *move) cutOver() {
 func (m *move) decideOnDeadLetters() {
 	m.checkDeadLetters()
 	retried := m.deadLetters[0]
-	discarded := m.deadLetters[1]
+	m.discarded = m.deadLetters[1]
 	m.deadLetters = m.deadLetters[2:]
 
 	m.operate(`outbox dead retry "$ID" --yes`, fmt.Sprintf("ID=%d", m.eventID(retried)))
 	m.mail.await(retried)
 	m.awaitLedger(retried)
 
-	m.operate(`outbox dead discard "$ID" --yes`, fmt.Sprintf("ID=%d", m.eventID(discarded)))
-	m.awaitCount(0, eventOf, discarded.ID)
+	m.operate(`outbox dead discard "$ID" --yes`, fmt.Sprintf("ID=%d", m.eventID(m.discarded)))
+	m.awaitCount(1, eventOf+" AND published_at IS NOT NULL", m.discarded.ID)
 }
 
 func (m *move) archive() {
@@ -203,7 +204,7 @@ func (m *move) rollBackRelease() {
 	m.awaitLedger(m.refunds...)
 
 	// The old dead letters are younger than an hour, but the replay must leave them out.
-	m.awaitCount(0, "events.outbox_owed")
+	m.awaitCount(0, "events.outbox_owed WHERE subscriber <> 'own-poller'")
 	for _, deadLetter := range m.deadLetters {
 		if m.count("billing.ledger WHERE transfer_id = $1", deadLetter.ID) > 0 {
 			m.t.Errorf("the ledger got the dead letter %s", deadLetter.ID)
@@ -211,8 +212,8 @@ func (m *move) rollBackRelease() {
 	}
 }
 
-// returnToPoller rolls back after the cutover. The worker leaves events that have published_at set
-// although a subscriber has not received them. The poller would never fetch those events.
+// returnToPoller rolls back after the cutover. The worker leaves a retry, an event behind it, and a
+// dead letter.
 func (m *move) returnToPoller() {
 	failed := m.failReceipt()
 	held := m.customers.pay(paymentOf(failed.SubscriptionID))
@@ -222,8 +223,8 @@ func (m *move) returnToPoller() {
 	m.awaitFailure(dead)
 	m.giveUp(dead)
 	m.deadLetters = append(m.deadLetters, dead)
-	m.awaitCount(1, eventOf+" AND published_at IS NOT NULL", failed.ID)
-	m.awaitCount(1, eventOf+" AND published_at IS NOT NULL", dead.ID)
+	m.awaitCount(1, eventOf+" AND published_at IS NULL AND retry_count BETWEEN 1 AND 9", failed.ID)
+	m.awaitCount(1, eventOf+" AND published_at IS NULL AND retry_count = 10", dead.ID)
 
 	m.worker.stop()
 	m.mail.stopRefusing()
@@ -254,8 +255,10 @@ func (m *move) checkDeliveries() {
 	m.mail.await(payments...)
 	m.awaitLedger(payments...)
 	m.awaitCount(len(m.deadLetters), "events.outbox WHERE published_at IS NULL")
-	m.awaitCount(0, `events.outbox e WHERE published_at IS NOT NULL
-		AND NOT EXISTS (SELECT FROM audit.events a WHERE a.outbox_id = e.id)`)
+	// The team's audit is a subscriber, so it lacks the discarded event, and no other.
+	const unaudited = "published_at IS NOT NULL AND NOT EXISTS (SELECT FROM audit.events a WHERE a.outbox_id = e.id)"
+	m.awaitCount(1, "events.outbox e WHERE "+unaudited)
+	m.awaitCount(1, eventOf+" AND "+unaudited, m.discarded.ID)
 	m.checkDeadLetters()
 
 	repeats := 0

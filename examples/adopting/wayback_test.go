@@ -28,12 +28,13 @@ func TestWayBack(t *testing.T) {
 	publish("c", "Dead")
 	publish("d", "Unwanted")
 	publish("e", "FailedByPilot")
+	publish("h", "DeadForPilot")
 	publish("f", "ReplayedFirst")
 	publish("f", "ReplayedSecond")
 
 	failure := errors.New("the mailbox is full")
 	pilot := newScriptedWorker(t, db, "pilot", map[string]map[string]error{
-		"webhook": {"FailedByPilot": failure},
+		"webhook": {"FailedByPilot": failure, "DeadForPilot": outbox.Undeliverable(failure)},
 	})
 	billing := newScriptedWorker(t, db, "billing", map[string]map[string]error{
 		"receipts": {
@@ -42,6 +43,7 @@ func TestWayBack(t *testing.T) {
 			"HeldByRetry":   nil,
 			"Dead":          outbox.Undeliverable(failure),
 			"FailedByPilot": nil,
+			"DeadForPilot":  nil,
 		},
 		"ledger": {"ReplayedFirst": nil, "ReplayedSecond": nil},
 	})
@@ -56,6 +58,8 @@ func TestWayBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	drain(t, billing)
+	// An event that was once dead keeps its count.
+	db.Exec(t, `UPDATE events.outbox SET retry_count = 10 WHERE event_type = 'ReplayedSecond'`)
 	_, err = actions.Replay(t.Context(), db.Pool, "billing/ledger", actions.ReplayOptions{Since: time.Now().Add(-time.Hour)})
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +75,9 @@ func TestWayBack(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	requireFetched(t, db, "Retrying", "HeldByRetry", "Unwanted", "ReplayedFirst", "ReplayedSecond", "Handled")
+	// The poller repeats the events whose published_at was waiting for the pilot.
+	requireFetched(t, db, "Retrying", "HeldByRetry", "Unwanted", "FailedByPilot", "DeadForPilot",
+		"ReplayedFirst", "ReplayedSecond", "Handled")
 	rows, _ := db.Pool.Query(t.Context(), `
 		SELECT event_type || ': ' || last_error FROM events.outbox
 		WHERE published_at IS NULL AND retry_count >= 10 AND next_retry_at = 'infinity'`)
@@ -87,6 +93,10 @@ func TestWayBack(t *testing.T) {
 	_, err = db.Pool.Exec(t.Context(), `UPDATE events.outbox SET published_at = NULL`)
 	if err == nil {
 		t.Error("the trigger outbox_keep_published is still disabled")
+	}
+	_, err = db.Pool.Exec(t.Context(), `UPDATE events.outbox SET retry_count = 0`)
+	if err == nil {
+		t.Error("the trigger outbox_keep_retry_count is still disabled")
 	}
 }
 

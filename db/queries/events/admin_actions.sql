@@ -13,16 +13,17 @@ SELECT
 FROM events.outbox o
 WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]);
 
--- name: LockFailed :many
--- Locks and returns the given events that have a row failure.
+-- name: RowFailuresAmong :many
+-- Returns the given events that have a row failure.
 -- Index: outbox_pkey.
 SELECT o.id, (o.next_retry_at = 'infinity')::boolean AS dead
 FROM events.outbox o
 WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     AND COALESCE(o.published_at, 'infinity') = 'infinity'
     AND o.next_retry_at IS NOT NULL
-ORDER BY o.id
-FOR UPDATE;
+    -- rule:mirror
+    AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
+ORDER BY o.id;
 
 -- name: LockOwedDead :many
 -- Locks and returns the owed rows of the given deliveries that are still dead letters.
@@ -161,7 +162,7 @@ ORDER BY o.id;
 -- name: Overtakers :many
 -- Finds the given deliveries that will arrive out of order. For each, `later` counts the later
 -- events of the aggregate that the subscriber has already received, among the next `bound`. An
--- empty subscriber stands for each subscriber of the unnamed group.
+-- empty subscriber stands for each row reader.
 -- rule:pending
 -- Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx,
 -- outbox_mark_pkey.
@@ -200,7 +201,7 @@ reader AS MATERIALIZED (
     FROM lane l
     LEFT JOIN events.outbox_subscriber s
         ON s.name = l.subscriber
-        OR l.subscriber = '' AND s.group_name = '' AND s.missing_since IS NULL
+        OR l.subscriber = '' AND s.since = 'infinity' AND s.missing_since IS NULL
 )
 SELECT n.id::bigint AS id, n.later::bigint AS later
 FROM reader r
@@ -289,9 +290,7 @@ WHERE w.outbox_id = r.id
 RETURNING w.outbox_id, w.subscriber;
 
 -- name: CountUnserved :one
--- Counts the given deliveries whose subscriber is missing, or no longer has the event's type. A
--- delivery without a subscriber is a failure in the event's own row. It counts if the unnamed group
--- has subscribers of that type, and all of them are missing.
+-- Counts the given deliveries whose subscriber is missing, or no longer has the event's type.
 -- Index: outbox_pkey.
 SELECT count(*)
 FROM (
@@ -300,18 +299,10 @@ FROM (
         unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
 ) delivery
 LEFT JOIN events.outbox_subscriber s ON s.name = delivery.subscriber AND s.missing_since IS NULL
-WHERE CASE
-    WHEN delivery.subscriber = '' THEN (
-        SELECT bool_and(unnamed.missing_since IS NOT NULL)
-        FROM events.outbox_subscriber unnamed
-        WHERE unnamed.group_name = ''
-            AND (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id)
-                LIKE ANY (unnamed.patterns)
-    )
-    ELSE (
+WHERE delivery.subscriber <> ''
+    AND (
         (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id) LIKE ANY (s.patterns)
-    ) IS NOT TRUE
-END;
+    ) IS NOT TRUE;
 
 -- name: DiscardBatch :exec
 -- Deletes the given events whose own row is a dead letter. If another subscriber still needs an

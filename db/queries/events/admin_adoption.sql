@@ -1,7 +1,8 @@
 -- Handles the failures in an adopted table: an outbox that a service used to read with a poller of
 -- its own. That poller is registered as the subscriber 'own-poller' until an operator retires it.
 -- That poller's dead letters, the "adopted" ones, must not be delivered until an operator retries
--- them. The callers are the packages actions and roster. See also db/schema/16_adoption.sql.
+-- them. Once it is retired, they are owed rows under its name. The callers are the packages actions
+-- and roster. See also db/schema/16_adoption.sql and 07_retry_columns.sql.
 --
 -- db/queries/README.md explains the terms and the planner hints.
 
@@ -32,11 +33,13 @@ FROM page;
 
 -- name: PassDeadLetters :exec
 -- Makes a new subscriber skip old dead letters, by marking them. It considers the given events
--- whose own row is a dead letter and whose type matches `patterns`:
+-- whose own row shows a dead letter, and that the subscriber has not marked:
 --   - An event that arrived while the subscriber's worker was a standby is never skipped.
---   - An adopted dead letter is skipped. In a named group it is also recorded as withheld.
---   - Another subscriber's dead letter is skipped if it occurred before the time `before`.
+--   - An adopted dead letter is skipped, and recorded as withheld. With all_adopted, each is one.
+--   - Another subscriber's dead letter is skipped if it occurred before the time `before`, and no
+--     subscriber has yet to read it.
 --
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_mark_pkey.
 WITH
 -- periods: the ids that arrived while the worker was a standby. See worker_periods.sql.
@@ -46,22 +49,29 @@ periods AS MATERIALIZED (
     WHERE p.subscriber = sqlc.arg(subscriber)::text
         AND p.served = '{}'
 ),
--- dead: the candidates. A dead letter is adopted if it dates from the time of the service's poller,
--- or if the unnamed group has no subscriber other than that poller.
+-- dead: the candidates. A row failure is adopted if it dates from the time of the service's poller,
+-- or if that poller is the only row reader.
 dead AS MATERIALIZED (
     SELECT
-        e.id, e.occurred_at,
-        (e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)) IS TRUE
-            OR NOT EXISTS (
-                SELECT FROM events.outbox_subscriber u
-                WHERE u.group_name = ''
-                    AND NOT (u.name = 'own-poller' AND u.types IS NULL)
-            ) AS adopted
+        e.id, e.occurred_at, e.event_type,
+        CASE -- rule:mirror
+            WHEN sqlc.arg(all_adopted)::boolean THEN true
+            WHEN (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) THEN EXISTS (
+                SELECT FROM events.outbox_owed w
+                WHERE w.outbox_id = e.id AND w.subscriber || '' = 'own-poller'
+                OFFSET 0
+            )
+            ELSE (e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)) IS TRUE
+                OR NOT EXISTS (
+                    SELECT FROM events.outbox_subscriber u
+                    WHERE u.since = 'infinity' AND NOT (u.name = 'own-poller' AND u.types IS NULL)
+                )
+        END AS adopted
     FROM events.outbox e
     WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
         AND COALESCE(e.published_at, 'infinity') = 'infinity'
         AND e.next_retry_at = 'infinity'
-        AND e.event_type LIKE ANY (sqlc.arg(patterns)::text[])
+        AND NOT EXISTS (SELECT FROM events.outbox_bit(sqlc.arg(subscriber)::text, e.id))
         AND (e.id <@ (SELECT unread FROM periods)) IS NOT TRUE
 ),
 -- marked: sets the bits of the skipped events.
@@ -73,7 +83,13 @@ marked AS (
         bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
     FROM dead d
     WHERE d.adopted
-        OR d.occurred_at < sqlc.arg(before)::timestamptz
+        OR d.occurred_at < sqlc.arg(before)::timestamptz AND NOT EXISTS (
+            SELECT FROM events.outbox_subscriber s
+            WHERE s.since < 'infinity'
+                AND s.missing_since IS NULL
+                AND d.event_type LIKE ANY (s.patterns)
+                AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, d.id))
+        )
     GROUP BY 2
     ORDER BY 2
     ON CONFLICT (subscriber, block) DO UPDATE
@@ -85,12 +101,11 @@ SET withheld = s.withheld + COALESCE((
     FROM dead d
     WHERE d.adopted
 ), '{}')
-WHERE s.name = sqlc.arg(subscriber)::text
-    AND s.group_name <> '';
+WHERE s.name = sqlc.arg(subscriber)::text;
 
 -- name: ReleaseWithheld :many
 -- Queues withheld dead letters for the subscribers that skipped them, and returns each pair of
--- event and subscriber. Run LockFailed first.
+-- event and subscriber. Run LockEvents first.
 -- Indexes: outbox_pkey, outbox_owed_pkey.
 WITH
 -- released: each given event, paired with the subscribers that want its type and list it as
@@ -127,40 +142,41 @@ SELECT r.id, r.name
 FROM released r
 ORDER BY r.id, r.name;
 
--- name: OnlyNamedGroups :one
--- Reports whether subscribers exist and all of them are in named groups. In that case no worker
--- retries row failures.
-SELECT COALESCE(bool_and(s.group_name <> ''), false)::boolean
-FROM events.outbox_subscriber s;
-
--- name: EndRowFailures :execrows
--- Clears the row failures of the given events, so that named groups can set published_at. Events
--- that no subscriber wants become unclaimed. The row count is the number of newly unclaimed events.
--- Index: outbox_pkey.
+-- name: EndAdopted :many
+-- Deletes the given events' adopted dead letters after ReleaseWithheld, and returns the events.
+-- Those that no subscriber wants become unclaimed.
+-- Indexes: outbox_owed_pkey, outbox_pkey.
 WITH ended AS (
-    UPDATE events.outbox e
-    SET next_retry_at = NULL
-    WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-    RETURNING e.id, e.aggregate_type, e.aggregate_id, e.event_type
+    DELETE FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+        AND w.subscriber || '' = 'own-poller'
+        AND NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = 'own-poller')
+    RETURNING w.outbox_id, w.aggregate_type, w.aggregate_id
+),
+-- unclaimed: the trigger outbox_check_owed refuses the events that have a subscriber.
+unclaimed AS (
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
+        next_retry_at
+    )
+    SELECT
+        d.outbox_id, '', d.aggregate_type, d.aggregate_id, false, 10,
+        'no subscriber for event type "'
+            || (SELECT left(e.event_type, 200) FROM events.outbox e WHERE e.id = d.outbox_id)
+            || '"',
+        'infinity'
+    FROM ended d
+    ORDER BY d.outbox_id
+    ON CONFLICT (outbox_id, subscriber) DO NOTHING
+    RETURNING outbox_id
 )
-INSERT INTO events.outbox_owed (
-    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-    next_retry_at
-)
-SELECT
-    d.id, '', d.aggregate_type, d.aggregate_id, false, 10,
-    'no subscriber for event type "' || left(d.event_type, 200) || '"',
-    'infinity'
-FROM ended d
-WHERE NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE d.event_type LIKE ANY (s.patterns))
-ORDER BY d.id
-ON CONFLICT (outbox_id, subscriber) DO NOTHING;
+SELECT d.outbox_id, (d.outbox_id IN (SELECT u.outbox_id FROM unclaimed u))::boolean AS unclaimed
+FROM ended d;
 
 -- name: KeepPollersEvents :exec
 -- Records the retired poller's pending events as unclaimed if no subscriber wants them. Otherwise
--- the named groups, which have skipped those events, would set published_at and leave no sign that
--- they were never delivered. The query applies only if all remaining subscribers are in named
--- groups.
+-- the groups, which have skipped those events, would set published_at and leave no sign that
+-- they were never delivered. The query applies only if no row reader remains.
 -- Index: outbox_unpublished_idx.
 INSERT INTO events.outbox_owed (
     outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
@@ -173,7 +189,7 @@ SELECT
 FROM events.outbox e
 WHERE e.published_at IS NULL
     AND e.next_retry_at IS DISTINCT FROM 'infinity'
-    AND (SELECT bool_and(s.group_name <> '') FROM events.outbox_subscriber s)
+    AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) -- rule:mirror
     AND NOT EXISTS (
         SELECT FROM events.outbox_subscriber s
         WHERE e.event_type LIKE ANY (s.patterns)

@@ -272,7 +272,8 @@ unpublished AS MATERIALIZED (
 ),
 counted AS MATERIALIZED (
     SELECT
-        e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.published_at, e.next_retry_at,
+        e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.published_at,
+        CASE WHEN NOT sqlc.arg(mirrored)::boolean THEN e.next_retry_at END AS next_retry_at,
         -- Go cannot tell these times from a missing one.
         CASE WHEN isfinite(e.occurred_at) THEN NULLIF(e.occurred_at, '0001-01-01Z') END
             AS occurred_at
@@ -520,7 +521,7 @@ classes AS (
 derived AS MATERIALIZED (
     SELECT
         c.events, c.lowest_id, c.ids, c.aggregate_types, c.aggregate_ids, c.published,
-        c.row_failure, c.owed, c.owed_retrying, c.owed_due, d.kept, w.from_row,
+        c.row_failure, c.owed, c.owed_retrying, c.owed_due, w.from_row,
         d.unmarked | w.from_row AS not_owed,
         (d.unmarked | d.replayed | c.owed | w.from_row) & ~s.dead AS live,
         s.dead | s.row_retrying | c.owed_retrying AS failed,
@@ -539,8 +540,7 @@ derived AS MATERIALIZED (
     FROM classes c
     CROSS JOIN LATERAL (
         SELECT
-            c.unprocessed & ~c.owed & sqlc.arg(former)::text::varbit AS kept,
-            c.unprocessed & ~c.owed & ~sqlc.arg(former)::text::varbit AS unmarked,
+            c.unprocessed & ~c.owed AS unmarked,
             -- The types of an unregistered subscriber are unknown, so any published event counts.
             c.behind_onward & ~c.unprocessed & COALESCE((
                 SELECT bit_or(m.mask)
@@ -586,7 +586,7 @@ aggregates AS MATERIALIZED (
         SELECT bit_or(e.mask) AS mask
         FROM (
             SELECT
-                d.live | d.kept AS mask,
+                d.live AS mask,
                 unnest(d.aggregate_types) AS aggregate_type,
                 unnest(d.aggregate_ids) AS aggregate_id
             FROM derived d
@@ -673,8 +673,7 @@ scopes AS (
         unnest(sqlc.arg(scopes)::text[]::varbit[]) AS mask,
         unnest(sqlc.arg(own)::boolean[]) AS own
 ),
--- sums: an event counts in its worst state among a scope's deliveries. Only a subscriber's own
--- scope counts the events that are kept for it.
+-- sums: an event counts in its worst state among a scope's deliveries.
 sums AS (
     SELECT s.scope, s.mask, s.own, c.*
     FROM scopes s
@@ -687,22 +686,21 @@ sums AS (
             sum(d.events * (
                 bit_count(d.owed_due & s.mask) + (i.row_retrying AND d.row_failure = 'due')::int
             )) AS due,
-            bool_or(i.not_owed AND NOT d.published) AS blocks,
+            bool_or(NOT d.published) AS blocks,
             min(d.lowest_id) FILTER (WHERE i.not_owed) AS lowest_id,
             min(d.oldest) AS oldest,
             min(d.first) FILTER (WHERE i.not_owed AND NOT i.failed) AS first,
             min(d.oldest) FILTER (WHERE i.ready) AS longest_due
         FROM derived d
-        CROSS JOIN LATERAL (SELECT s.own AND bit_count(d.kept & s.mask) > 0 AS kept) k
         CROSS JOIN LATERAL (
             SELECT
                 bit_count(d.failed & s.mask) > 0 AS failed,
                 bit_count(d.held & d.live & s.mask) > 0 AS held,
                 bit_count(d.row_retrying & s.mask) > 0 AS row_retrying,
-                k.kept OR bit_count(d.not_owed & s.mask) > 0 AS not_owed,
-                k.kept OR bit_count(d.live & ~(d.behind | d.owed | d.failed) & s.mask) > 0 AS ready
+                bit_count(d.not_owed & s.mask) > 0 AS not_owed,
+                bit_count(d.live & ~(d.behind | d.owed | d.failed) & s.mask) > 0 AS ready
         ) i
-        WHERE (k.kept OR bit_count(d.live & s.mask) > 0)
+        WHERE bit_count(d.live & s.mask) > 0
             AND (s.scope <> 1 OR d.single AND NOT i.failed)
     ) c
     WHERE c.undelivered > 0

@@ -3,9 +3,10 @@
 --
 -- db/queries/README.md explains the terms and the planner hints.
 
--- name: LockEventsToPass :exec
--- Keeps the given events from being published or deleted. The lock does not conflict with a foreign
--- key check, so it does not wait for the transaction of a hanging handler.
+-- name: LockEvents :exec
+-- Keeps the given events from being published or deleted. Run it before changing their failures,
+-- whose mirror takes the same lock. The lock does not conflict with a foreign key check, so it does
+-- not wait for the transaction of a hanging handler.
 -- Index: outbox_pkey.
 SELECT FROM events.outbox o
 WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
@@ -56,7 +57,7 @@ LEFT JOIN LATERAL (
 ) locked ON true;
 
 -- name: PassWaitingEvents :many
--- Makes undelivered events dead letters of the unnamed group's only subscriber. If an event or its
+-- Makes undelivered events dead letters of the only row reader. If an event or its
 -- owed row was blocking the aggregate, the event becomes a retry instead, for PassEvents to finish.
 -- It stores no error, because an operator's role may not update last_error.
 -- Indexes: outbox_pkey, outbox_owed_pkey.
@@ -148,6 +149,8 @@ passed AS (
     WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
         AND COALESCE(o.published_at, 'infinity') = 'infinity'
         AND o.next_retry_at < 'infinity'
+        -- rule:mirror
+        AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
     RETURNING o.id, o.aggregate_type, o.aggregate_id
 ),
 -- next: makes the next event of each aggregate due, although it never failed. The worker finds it
@@ -213,7 +216,7 @@ passed AS (
 continued AS MATERIALIZED (
     SELECT
         c.outbox_id, c.subscriber, c.aggregate_type, c.aggregate_id,
-        s.group_name, s.patterns, s.since, s.withheld,
+        s.patterns, s.since, s.withheld,
         (
             SELECT e.id
             FROM events.outbox e
@@ -276,7 +279,7 @@ next AS (
                 AND (e.next_retry_at IS NULL OR (e.id <@ c.withheld) IS NOT TRUE)
                 AND (e.published_at < c.since) IS NOT TRUE
                 AND NOT EXISTS (SELECT FROM events.outbox_bit(c.subscriber, e.id))
-                AND (c.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
+                AND (c.since < 'infinity' OR e.next_retry_at IS DISTINCT FROM 'infinity')
                 AND NOT EXISTS (
                     SELECT FROM events.outbox_owed x
                     WHERE x.outbox_id = e.id
@@ -296,8 +299,8 @@ FROM chosen c;
 
 -- name: AnnouncePass :exec
 -- Like AnnounceErasure, but only the given subscribers drop their queued events. An empty name
--- stands for the unnamed group.
+-- stands for the row readers.
 UPDATE events.outbox_subscriber s
 SET erasures = s.erasures + 1
 WHERE s.name = ANY (sqlc.arg(subscribers)::text[])
-    OR s.group_name = '' AND '' = ANY (sqlc.arg(subscribers)::text[]);
+    OR s.since = 'infinity' AND '' = ANY (sqlc.arg(subscribers)::text[]);

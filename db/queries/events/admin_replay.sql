@@ -205,7 +205,7 @@ WHERE s.name = sqlc.arg(subscriber)::text
 -- name: ReplayingSubscribers :many
 -- Returns the subscribers that have an onward row.
 -- Index: outbox_owed_onward_idx.
-SELECT s.name, s.group_name
+SELECT s.name, (s.since = 'infinity')::boolean AS row_reader
 FROM events.outbox_subscriber s
 WHERE EXISTS (
     SELECT FROM events.outbox_owed w
@@ -225,7 +225,7 @@ WHERE EXISTS (
 WITH
 -- lane: the given events of each aggregate and subscriber, and the onward rows that reach them.
 lane AS MATERIALIZED (
-    SELECT g.*, s.patterns, s.group_name, s.withheld, onward.ids AS onward_ids
+    SELECT g.*, s.patterns, s.since, s.withheld, onward.ids AS onward_ids
     FROM (
         SELECT
             o.aggregate_type, o.aggregate_id, delivery.subscriber,
@@ -314,7 +314,7 @@ CROSS JOIN LATERAL (
         AND e.event_type LIKE ANY (l.patterns)
         AND (
             e.next_retry_at IS NULL
-            OR NOT e.id <@ l.withheld AND (l.group_name <> '' OR e.published_at IS NOT NULL)
+            OR NOT e.id <@ l.withheld AND (l.since < 'infinity' OR e.published_at IS NOT NULL)
         )
         AND NOT EXISTS (
             SELECT FROM events.outbox_owed x
@@ -375,7 +375,7 @@ CROSS JOIN LATERAL (
             ),
             e.event_type LIKE ANY (s.patterns)
                 AND COALESCE(e.published_at, 'infinity') >= s.since
-                AND (e.next_retry_at IS NULL OR s.group_name <> '')
+                AND (e.next_retry_at IS NULL OR s.since < 'infinity')
                 AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
         )
     ORDER BY e.aggregate_type, e.id
@@ -391,7 +391,7 @@ ON CONFLICT (outbox_id, subscriber) DO NOTHING;
 SELECT
     e.id, e.aggregate_type, e.aggregate_id,
     (e.occurred_at >= sqlc.arg(since)::timestamptz)::boolean AS recent,
-    (s.group_name = '' AND e.published_at IS NULL)::boolean AS in_row
+    (s.since = 'infinity' AND e.published_at IS NULL)::boolean AS in_row
 FROM events.outbox e
 JOIN events.outbox_subscriber s
     ON s.name = sqlc.arg(subscriber)::text

@@ -127,16 +127,6 @@ CROSS JOIN LATERAL (
     LIMIT 1
 ) e;
 
--- name: FailedRowsAmong :many
--- Returns the given events whose row in events.outbox is in retry or is a dead letter.
--- Index: outbox_unpublished_idx or outbox_pkey.
-SELECT o.id
-FROM events.outbox o
-WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-    AND o.published_at IS NULL
-    AND o.next_retry_at IS NOT NULL
-ORDER BY o.id;
-
 -- name: HasAggregateType :one
 -- Reports whether any event has this aggregate type. Run TuneLookups first.
 -- Index: outbox_aggregate_idx.

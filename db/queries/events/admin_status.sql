@@ -144,6 +144,8 @@ dead AS MATERIALIZED (
         FROM events.outbox o
         WHERE o.published_at IS NULL
             AND o.next_retry_at = 'infinity'
+            -- rule:mirror
+            AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
         ORDER BY o.id DESC
         LIMIT sqlc.arg(bound)::bigint
     )
@@ -187,7 +189,7 @@ FROM (
 GROUP BY o.event_type;
 
 -- name: KnownGroups :many
--- Returns the named groups of subscribers. `number` is added to the keys of a group's advisory
+-- Returns the groups that have a row. `number` is added to the keys of a group's advisory
 -- locks. `stamps` is true if only this group may set published_at.
 SELECT g.name, g.number, g.stamps
 FROM events.outbox_group g

@@ -30,17 +30,27 @@ RETURNING s.paused_at;
 SELECT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, hashtext(sqlc.arg(name)::text));
 
 -- name: ForgetSubscriber :exec
--- Deletes a subscriber with its owed rows and receipts. A foreign key deletes its bits.
-WITH owed AS (
+-- Deletes a subscriber with its owed rows and receipts. A foreign key deletes its bits. It locks
+-- the events first, as LockEvents does.
+WITH locked AS (
+    SELECT FROM events.outbox e
+    WHERE e.id = ANY (ARRAY(
+        SELECT w.outbox_id FROM events.outbox_owed w WHERE w.subscriber = sqlc.arg(name)::text
+    )) AND COALESCE(e.published_at, 'infinity') = 'infinity'
+    ORDER BY e.id
+    FOR NO KEY UPDATE
+),
+owed AS (
     DELETE FROM events.outbox_owed o
-    WHERE o.subscriber = sqlc.arg(name)::text
+    WHERE o.subscriber = sqlc.arg(name)::text AND (SELECT count(*) FROM locked) >= 0
+    RETURNING o.outbox_id
 ),
 receipts AS (
     DELETE FROM events.outbox_receipt r
     WHERE r.subscriber = sqlc.arg(name)::text
 )
 DELETE FROM events.outbox_subscriber s
-WHERE s.name = sqlc.arg(name)::text;
+WHERE s.name = sqlc.arg(name)::text AND (SELECT count(*) FROM owed) >= 0;
 
 -- name: RenameSubscriber :exec
 -- Renames a subscriber, also in its owed rows and receipts. A foreign key updates its bits. The
@@ -78,7 +88,7 @@ DELETE FROM events.outbox_subscriber;
 
 -- name: LossOf :one
 -- Counts the undelivered events and the dead letters that are lost if the given subscribers are
--- removed. Set whole_group if their entire group is being removed, and with_ids to list the events.
+-- removed. Set with_ids to list the events.
 -- rule:pending
 WITH
 -- undelivered: the events that the subscribers have not received, from three sources.
@@ -109,7 +119,7 @@ undelivered AS (
         )
     UNION ALL
     -- Unmarked events.
-    SELECT e.id, s.group_name = '' AND (e.next_retry_at = 'infinity') IS TRUE
+    SELECT e.id, s.since = 'infinity' AND (e.next_retry_at = 'infinity') IS TRUE
     FROM events.outbox_subscriber s
     CROSS JOIN LATERAL events.outbox_unmarked(
         s.name,
@@ -129,23 +139,6 @@ undelivered AS (
             SELECT FROM events.outbox_owed x
             WHERE x.outbox_id = e.id
                 AND x.subscriber = s.name
-        )
-        -- If the unnamed group remains, an event counts only where the subscriber lags: it occurred
-        -- before the subscriber went missing or, if the subscriber is not missing, another
-        -- subscriber has marked it.
-        AND (
-            sqlc.arg(whole_group)::boolean
-            OR s.group_name <> ''
-            OR COALESCE(
-                e.occurred_at < s.missing_since,
-                EXISTS (
-                    SELECT FROM events.outbox_subscriber o
-                    JOIN events.outbox_mark m
-                        ON m.subscriber = o.name
-                        AND m.block = e.id >> 10
-                    WHERE get_bit(m.bits, (e.id & 1023)::int) = 1
-                )
-            )
         )
 )
 SELECT

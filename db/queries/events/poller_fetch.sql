@@ -8,14 +8,10 @@
 --   span    A range of ids that includes both ends. A list of spans is passed as two arrays.
 --
 -- PARAMETERS
---   named      False for the unnamed group, which reads unpublished rows (outbox_unpublished_idx)
---              and obeys their retry columns. True for a named group, which reads all rows
---              (outbox_pkey) and ignores those columns. Of two UNION ALL branches that test `named`
---              and `NOT named`, only one runs.
 --   others     The partition mask. Aggregates are hashed into 64 partitions, and the mask has a 1
 --              for each partition that is left to other workers.
---   patterns   The wanted event types, as LIKE patterns. For a named group, events of other types
---              are returned without their payloads.
+--   patterns   The wanted event types, as LIKE patterns. Events of other types are returned without
+--              their payloads.
 --   readers    The number of subscribers that share the fetch.
 --   blockable  The subscribers for which to compute the column `blocked`. These lookups are more
 --              than half of a row's cost, so the loop names only those that may be blocked.
@@ -31,13 +27,12 @@
 --   state         0  pending
 --                 1  failed, and its retry is due
 --                 2  waiting for its retry
---                 3  dead letter (next_retry_at is 'infinity')
---                 4  not an event, but the id at which ReloadLanes should resume
---                 5  in another worker's partition
+--                 3  not an event, but the id at which ReloadLanes should resume
+--                 4  in another worker's partition
 --   blocked       The subscribers for which this pending event, or an earlier event of its
---                 aggregate, is owed or in retry. NULL if there are none.
+--                 aggregate, is owed. NULL if there are none.
 --   payload       NULL if it is too large, or if no subscriber can handle the event now.
---   published_at  Lets a named group skip events that were published before a subscriber began.
+--   published_at  Lets a subscriber skip the events that were published before it began.
 --
 -- `state` and `blocked` are columns rather than WHERE conditions, so that LIMIT counts scanned rows
 -- and the cursor can advance past all of them.
@@ -46,9 +41,8 @@
 -- Returns, for each subscriber, up to `most` spans of ids that it has yet to read, starting at its
 -- entry in from_ids. `reader` is the subscriber's position in the arrays, from 1. The query
 -- searches only the subscriber's checkpoint: the ranges of ids that may still have unprocessed
--- events. The spans contain no marked ids, with one exception: for the unnamed group, all ids of a
--- range before its first unpublished event form one span, marked or not.
--- Indexes: outbox_unpublished_idx, outbox_mark_pkey.
+-- events. The spans contain no marked ids.
+-- Index: outbox_mark_pkey.
 SELECT request.reader, found.first_id, found.last_id
 FROM (
     SELECT
@@ -62,33 +56,8 @@ CROSS JOIN LATERAL (
         span.last_id::bigint AS last_id
     FROM
         events.outbox_checkpoint(request.subscriber) AS c (ids),
-        events.outbox_ranges(c.ids * int8multirange(int8range(request.from_id, NULL))) r
-    CROSS JOIN LATERAL (
-        SELECT
-            CASE
-                WHEN sqlc.arg(named)::boolean THEN r.first_id
-                ELSE (
-                    SELECT u.id
-                    FROM events.outbox u
-                    WHERE u.published_at IS NULL
-                        AND u.id BETWEEN r.first_id AND r.last_id
-                    ORDER BY u.id
-                    LIMIT 1
-                )
-            END AS id
-        OFFSET 0
-    ) start
-    CROSS JOIN LATERAL (
-        SELECT
-            r.first_id::bigint AS first_id,
-            COALESCE(start.id - 1, r.last_id)::bigint AS last_id
-        WHERE start.id IS DISTINCT FROM r.first_id
-        UNION ALL
-        SELECT unmarked.first_id, unmarked.last_id
-        FROM events.outbox_unmarked(
-            request.subscriber, start.id, r.last_id, sqlc.arg(most)::int
-        ) unmarked
-    ) span
+        events.outbox_ranges(c.ids * int8multirange(int8range(request.from_id, NULL))) r,
+        events.outbox_unmarked(request.subscriber, r.first_id, r.last_id, sqlc.arg(most)::int) span
     LIMIT sqlc.arg(most)::int
 ) found;
 
@@ -101,7 +70,7 @@ CROSS JOIN LATERAL (
 -- This statement adds directly to delivery latency, so it computes nothing else. When measured, a
 -- running sum of payload sizes took 60 of its 300 microseconds, and reading the id sequence took
 -- 45.
--- Index: outbox_unpublished_idx or outbox_pkey.
+-- Index: outbox_pkey.
 SELECT
     0::bigint AS id,
     ''::text AS aggregate_type,
@@ -109,7 +78,6 @@ SELECT
     ''::text AS event_type,
     NULL::jsonb AS payload,
     NULL::timestamptz AS occurred_at,
-    0::int AS retry_count,
     0::int AS state,
     NULL::timestamptz AS published_at,
     NULL::text[] AS blocked,
@@ -121,26 +89,12 @@ SELECT
                 unnest(sqlc.arg(gaps_to)::bigint[]) AS last_id
         ) span
         CROSS JOIN LATERAL (
-            (
-                SELECT i.id, i.aggregate_id
-                FROM events.outbox i
-                WHERE NOT sqlc.arg(named)::boolean
-                    AND i.published_at IS NULL
-                    AND i.id >= span.first_id
-                    AND i.id <= span.last_id
-                ORDER BY i.id
-                OFFSET 0
-            )
-            UNION ALL
-            (
-                SELECT i.id, i.aggregate_id
-                FROM events.outbox i
-                WHERE sqlc.arg(named)::boolean
-                    AND i.id >= span.first_id
-                    AND i.id <= span.last_id
-                ORDER BY i.id
-                OFFSET 0
-            )
+            SELECT i.id, i.aggregate_id
+            FROM events.outbox i
+            WHERE i.id >= span.first_id
+                AND i.id <= span.last_id
+            ORDER BY i.id
+            OFFSET 0
         ) late
         WHERE (sqlc.arg(others)::bigint >> (uuid_hash(late.aggregate_id) & 63)) & 1 = 0
     )::bigint[] AS below
@@ -151,34 +105,24 @@ SELECT
         WHEN page.state = 0
             AND cardinality(page.blocked) IS DISTINCT FROM sqlc.arg(readers)::int
             AND pg_column_size(page.payload) <= sqlc.arg(row_bytes)::bigint
-            AND (
-                NOT sqlc.arg(named)::boolean
-                OR page.event_type LIKE ANY (sqlc.arg(patterns)::text[])
-            )
+            AND page.event_type LIKE ANY (sqlc.arg(patterns)::text[])
         THEN page.payload
     END,
-    page.occurred_at, page.retry_count, page.state, page.published_at, page.blocked, NULL
+    page.occurred_at, page.state, page.published_at, page.blocked, NULL
 FROM (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
-        o.retry_count, o.published_at,
-        CASE
-            WHEN (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
-            WHEN o.next_retry_at IS NULL OR sqlc.arg(named)::boolean THEN 0
-            WHEN o.next_retry_at <= now() THEN 1
-            WHEN o.next_retry_at < 'infinity' THEN 2
-            ELSE 3
-        END AS state,
+        o.published_at,
+        (((sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 4)::int AS state,
         CASE
             WHEN cardinality(sqlc.arg(blockable)::text[]) > 0
-                AND (o.next_retry_at IS NULL OR sqlc.arg(named)::boolean)
                 AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
             THEN (
                 SELECT array_agg(s.name)
                 FROM unnest(sqlc.arg(blockable)::text[]) AS s (name)
                 WHERE EXISTS (
                     SELECT FROM events.outbox_blockers(
-                        s.name, sqlc.arg(named)::boolean, o.aggregate_type, o.aggregate_id, o.id
+                        s.name, true, o.aggregate_type, o.aggregate_id, o.id
                     )
                 )
             )
@@ -189,26 +133,12 @@ FROM (
             unnest(sqlc.arg(spans_to)::bigint[]) AS last_id
     ) span
     CROSS JOIN LATERAL (
-        (
-            SELECT i.*
-            FROM events.outbox i
-            WHERE NOT sqlc.arg(named)::boolean
-                AND i.published_at IS NULL
-                AND i.id >= span.first_id
-                AND i.id <= span.last_id
-            ORDER BY i.id
-            OFFSET 0
-        )
-        UNION ALL
-        (
-            SELECT i.*
-            FROM events.outbox i
-            WHERE sqlc.arg(named)::boolean
-                AND i.id >= span.first_id
-                AND i.id <= span.last_id
-            ORDER BY i.id
-            OFFSET 0
-        )
+        SELECT i.*
+        FROM events.outbox i
+        WHERE i.id >= span.first_id
+            AND i.id <= span.last_id
+        ORDER BY i.id
+        OFFSET 0
     ) o
     LIMIT sqlc.arg(page_size)::bigint
 ) page;
@@ -217,32 +147,6 @@ FROM (
 -- Returns the events after the cursor, in id order. The loop uses it when there are no gaps and no
 -- event can be blocked, as is usual for an idle worker. It is 85 microseconds faster than
 -- FetchPage.
--- Index: outbox_unpublished_idx.
-SELECT
-    o.id, o.aggregate_type, o.aggregate_id, o.event_type,
-    CASE
-        WHEN o.next_retry_at IS NULL
-            AND pg_column_size(o.payload) <= sqlc.arg(row_bytes)::bigint
-            AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
-        THEN o.payload
-    END::jsonb AS payload,
-    o.occurred_at, o.retry_count,
-    CASE
-        WHEN (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
-        WHEN o.next_retry_at IS NULL THEN 0
-        WHEN o.next_retry_at <= now() THEN 1
-        WHEN o.next_retry_at < 'infinity' THEN 2
-        ELSE 3
-    END::int AS state,
-    o.published_at
-FROM events.outbox o
-WHERE o.published_at IS NULL
-    AND o.id > sqlc.arg(cursor)::bigint
-ORDER BY o.id
-LIMIT sqlc.arg(page_size)::bigint;
-
--- name: FetchNewOfGroup :many
--- Like FetchNew, for a named group. The state is 0 or 5.
 -- Index: outbox_pkey.
 SELECT
     o.id, o.aggregate_type, o.aggregate_id, o.event_type,
@@ -253,8 +157,7 @@ SELECT
         THEN o.payload
     END::jsonb AS payload,
     o.occurred_at,
-    0::int AS retry_count,
-    (((sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
+    (((sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 4)::int AS state,
     o.published_at
 FROM events.outbox o
 WHERE o.id > sqlc.arg(cursor)::bigint
@@ -264,45 +167,6 @@ LIMIT sqlc.arg(page_size)::bigint;
 -- name: FetchNewAndLate :many
 -- Like FetchNew, but first returns the events that have appeared at late_ids, the ids in the gaps.
 -- A worker under load thus needs no extra statement for late commits.
--- Index: outbox_unpublished_idx.
-SELECT
-    o.id, o.aggregate_type, o.aggregate_id, o.event_type,
-    CASE
-        WHEN o.next_retry_at IS NULL
-            AND pg_column_size(o.payload) <= sqlc.arg(row_bytes)::bigint
-            AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
-        THEN o.payload
-    END::jsonb AS payload,
-    o.occurred_at, o.retry_count,
-    CASE
-        WHEN (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
-        WHEN o.next_retry_at IS NULL THEN 0
-        WHEN o.next_retry_at <= now() THEN 1
-        WHEN o.next_retry_at < 'infinity' THEN 2
-        ELSE 3
-    END::int AS state,
-    o.published_at
-FROM (
-    (
-        SELECT l.*
-        FROM events.outbox l
-        WHERE l.published_at IS NULL
-            AND l.id = ANY (sqlc.arg(late_ids)::bigint[])
-        ORDER BY l.id
-    )
-    UNION ALL
-    (
-        SELECT n.*
-        FROM events.outbox n
-        WHERE n.published_at IS NULL
-            AND n.id > sqlc.arg(cursor)::bigint
-        ORDER BY n.id
-        LIMIT sqlc.arg(page_size)::bigint
-    )
-) o;
-
--- name: FetchNewAndLateOfGroup :many
--- Like FetchNewAndLate, for a named group.
 -- Index: outbox_pkey.
 SELECT
     o.id, o.aggregate_type, o.aggregate_id, o.event_type,
@@ -313,8 +177,7 @@ SELECT
         THEN o.payload
     END::jsonb AS payload,
     o.occurred_at,
-    0::int AS retry_count,
-    (((sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
+    (((sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 4)::int AS state,
     o.published_at
 FROM (
     (
@@ -340,84 +203,6 @@ FROM (
 --
 -- Most aggregates are blocked for no subscriber. If several are blockable, the query checks that
 -- first, instead of making a lookup for each.
--- Index: outbox_unpublished_idx.
-SELECT
-    page.id, page.aggregate_type, page.aggregate_id, page.event_type,
-    CASE
-        WHEN page.state = 0
-            AND cardinality(page.blocked) IS DISTINCT FROM sqlc.arg(readers)::int
-            AND pg_column_size(page.payload) <= sqlc.arg(row_bytes)::bigint
-        THEN page.payload
-    END::jsonb AS payload,
-    page.occurred_at, page.retry_count, page.state, page.published_at, page.blocked
-FROM (
-    SELECT
-        o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
-        o.retry_count, o.published_at,
-        CASE
-            WHEN (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
-            WHEN o.next_retry_at IS NULL THEN 0
-            WHEN o.next_retry_at <= now() THEN 1
-            WHEN o.next_retry_at < 'infinity' THEN 2
-            ELSE 3
-        END::int AS state,
-        CASE
-            WHEN cardinality(sqlc.arg(blockable)::text[]) > 0
-                AND o.next_retry_at IS NULL
-                AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
-                AND (
-                    cardinality(sqlc.arg(blockable)::text[]) = 1
-                    OR EXISTS (
-                        SELECT FROM events.outbox_owed w
-                        WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
-                            AND w.aggregate_id = o.aggregate_id
-                            AND w.next_retry_at < 'infinity'
-                        ORDER BY w.aggregate_type
-                        OFFSET 0
-                    )
-                    OR EXISTS (
-                        SELECT FROM events.outbox e
-                        WHERE e.aggregate_type = ANY (ARRAY[o.aggregate_type])
-                            AND e.aggregate_id = o.aggregate_id
-                            AND e.published_at IS NULL
-                            AND e.next_retry_at < 'infinity'
-                        ORDER BY e.aggregate_type, e.id
-                        OFFSET 0
-                    )
-                )
-            THEN NULLIF(ARRAY(
-                SELECT s.name
-                FROM (SELECT unnest(sqlc.arg(blockable)::text[]) AS name) s
-                WHERE EXISTS (
-                    SELECT FROM events.outbox_blockers(
-                        s.name, false, o.aggregate_type, o.aggregate_id, o.id
-                    )
-                )
-            ), '{}')
-        END::text[] AS blocked
-    FROM (
-        (
-            SELECT l.*
-            FROM events.outbox l
-            WHERE l.published_at IS NULL
-                AND l.id = ANY (sqlc.arg(late_ids)::bigint[])
-            ORDER BY l.id
-        )
-        UNION ALL
-        (
-            SELECT n.*
-            FROM events.outbox n
-            WHERE n.published_at IS NULL
-                AND n.id > sqlc.arg(cursor)::bigint
-            ORDER BY n.id
-            LIMIT sqlc.arg(page_size)::bigint
-        )
-    ) o
-    OFFSET 0
-) page;
-
--- name: FetchTailOfGroup :many
--- Like FetchTail, for a named group.
 -- Index: outbox_pkey.
 SELECT
     page.id, page.aggregate_type, page.aggregate_id, page.event_type,
@@ -428,14 +213,12 @@ SELECT
             AND page.event_type LIKE ANY (sqlc.arg(patterns)::text[])
         THEN page.payload
     END::jsonb AS payload,
-    page.occurred_at,
-    0::int AS retry_count,
-    page.state, page.published_at, page.blocked
+    page.occurred_at, page.state, page.published_at, page.blocked
 FROM (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
         o.published_at,
-        (((sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
+        (((sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 4)::int AS state,
         CASE
             WHEN cardinality(sqlc.arg(blockable)::text[]) > 0
                 AND (sqlc.arg(others)::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
@@ -486,25 +269,18 @@ FROM (
 SELECT
     page.id, page.aggregate_type, page.aggregate_id, page.event_type,
     CASE
-        WHEN page.state = 0
-            AND page.bytes_before < sqlc.arg(max_bytes)::bigint
-            AND (
-                NOT sqlc.arg(named)::boolean
-                OR page.event_type LIKE ANY (sqlc.arg(patterns)::text[])
-            )
+        WHEN page.bytes_before < sqlc.arg(max_bytes)::bigint
+            AND page.event_type LIKE ANY (sqlc.arg(patterns)::text[])
         THEN page.payload
     END::jsonb AS payload,
-    page.occurred_at, page.retry_count, page.state, page.published_at,
+    page.occurred_at, page.published_at,
     (
         SELECT array_agg(s.name)
         FROM unnest(sqlc.arg(subscribers)::text[]) AS s (name)
         WHERE sqlc.arg(hold_back)::boolean
-            AND page.state = 0
             AND EXISTS (
                 SELECT FROM events.outbox_blockers(
-                    s.name,
-                    sqlc.arg(named)::boolean,
-                    page.aggregate_type, page.aggregate_id, page.id
+                    s.name, true, page.aggregate_type, page.aggregate_id, page.id
                 )
             )
     )::text[] AS blocked,
@@ -516,25 +292,18 @@ SELECT
 FROM (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
-        o.retry_count, o.published_at,
-        CASE
-            WHEN o.next_retry_at IS NULL OR sqlc.arg(named)::boolean THEN 0
-            WHEN o.next_retry_at <= now() THEN 1
-            WHEN o.next_retry_at < 'infinity' THEN 2
-            ELSE 3
-        END::int AS state,
+        o.published_at,
         sum(pg_column_size(o.payload)) OVER (ORDER BY o.id ROWS UNBOUNDED PRECEDING)
             - pg_column_size(o.payload) AS bytes_before
     FROM events.outbox o
     WHERE o.id = ANY (sqlc.arg(ids)::bigint[])
-        AND (o.published_at IS NULL OR sqlc.arg(named)::boolean)
 ) page
 ORDER BY page.id;
 
 -- name: ReloadLanes :many
 -- Refills lanes, the in-memory FIFO queues that a subscriber has for each aggregate. For each given
 -- aggregate it returns up to per_lane undelivered events, starting at its entry in from_ids. If the
--- aggregate's first blocker (an event that is owed or in retry) has failed, the rows end at that
+-- aggregate's first blocker (an owed event) has failed, the rows end at that
 -- event, because no later one can be delivered yet.
 --
 --   lane     The aggregate's position in the arrays, from 1.
@@ -543,26 +312,18 @@ ORDER BY page.id;
 --            onward row has state 2 until ExpandOnward has processed it.
 --
 -- When a dead letter is retried, a million later events of its aggregate may already be marked. So
--- the scan stops after per_lane + 100 rows, and a row of state 4 says where to resume. A named
--- group resumes at the next id. The unnamed group skips ahead to the next unpublished event of any
--- aggregate, or to the lane's next owed event, within two limits:
---   - It skips at most 100,000 ids, because published events leave dead entries in the index.
---   - It skips no id above `sure`, the id up to which the loop has seen every event. An event of
---     the aggregate may still commit with a higher id, and must not be overtaken.
+-- the scan stops after per_lane + 100 rows, and a row of state 3 says where to resume.
 --
 -- rule:pending
--- Indexes: outbox_aggregate_idx, outbox_unpublished_idx, outbox_owed_aggregate_idx,
--- outbox_mark_pkey, outbox_subscriber_pkey.
+-- Indexes: outbox_aggregate_idx, outbox_owed_aggregate_idx, outbox_mark_pkey,
+-- outbox_subscriber_pkey.
 SELECT
     lanes.lane, lanes.blocker, refill.id, refill.event_type, refill.occurred_at, refill.retry_count,
     refill.state, refill.owed, refill.marked,
     CASE
         WHEN refill.state < 2
             AND refill.bytes_before < sqlc.arg(max_bytes)::bigint
-            AND (
-                NOT sqlc.arg(named)::boolean
-                OR refill.event_type LIKE ANY (sqlc.arg(patterns)::text[])
-            )
+            AND refill.event_type LIKE ANY (sqlc.arg(patterns)::text[])
         THEN refill.payload
     END::jsonb AS payload
 FROM (
@@ -573,8 +334,7 @@ FROM (
         COALESCE((
             SELECT earlier.event_id
             FROM events.outbox_blockers(
-                sqlc.arg(subscriber)::text,
-                sqlc.arg(named)::boolean,
+                sqlc.arg(subscriber)::text, true,
                 request.aggregate_type, request.aggregate_id,
                 GREATEST(request.from_id, -9223372036854775807) - 1
             ) AS earlier (event_id, replayed)
@@ -588,8 +348,7 @@ FROM (
                     THEN blocker.event_id
                 END
             FROM events.outbox_blockers(
-                sqlc.arg(subscriber)::text,
-                sqlc.arg(named)::boolean,
+                sqlc.arg(subscriber)::text, true,
                 request.aggregate_type, request.aggregate_id, 9223372036854775807
             ) AS blocker (event_id, replayed)
             WHERE sqlc.arg(hold_back)::boolean
@@ -629,16 +388,8 @@ CROSS JOIN LATERAL (
         undelivered.event_type,
         undelivered.payload,
         undelivered.occurred_at,
-        COALESCE(undelivered.owed_state_and_count[2], undelivered.retry_count)::int AS retry_count,
-        COALESCE(
-            undelivered.owed_state_and_count[1],
-            CASE
-                WHEN undelivered.next_retry_at IS NULL OR sqlc.arg(named)::boolean THEN 0 -- pending
-                WHEN undelivered.next_retry_at <= now() THEN 1 -- due
-                WHEN undelivered.next_retry_at < 'infinity' THEN 2 -- waiting
-                ELSE 3 -- dead
-            END
-        )::int AS state,
+        COALESCE(undelivered.owed_state_and_count[2], 0)::int AS retry_count,
+        COALESCE(undelivered.owed_state_and_count[1], 0)::int AS state,
         (undelivered.owed_state_and_count IS NOT NULL)::boolean AS owed,
         undelivered.marked::boolean AS marked,
         sum(pg_column_size(undelivered.payload)) OVER (
@@ -653,7 +404,6 @@ CROSS JOIN LATERAL (
             SELECT
                 stored.*,
                 CASE
-                    WHEN stored.published_at IS NOT NULL AND NOT sqlc.arg(named)::boolean THEN true
                     WHEN stored.published_at < (
                         SELECT s.since
                         FROM events.outbox_subscriber s
@@ -705,48 +455,18 @@ CROSS JOIN LATERAL (
     -- refill, second part: where to resume, if the scan has reached its limit. This row is no
     -- event, so only its id and its state have a meaning.
     SELECT
-        CASE
-            WHEN sqlc.arg(named)::boolean THEN LEAST(scan_end.id, 9223372036854775807 - 1) + 1
-            ELSE LEAST(
-                scan_end.reach,
-                (
-                    SELECT unpublished.id
-                    FROM events.outbox unpublished
-                    WHERE unpublished.published_at IS NULL
-                        AND unpublished.id > scan_end.id
-                        AND unpublished.id <= scan_end.reach
-                    ORDER BY unpublished.id
-                    LIMIT 1
-                ),
-                (
-                    SELECT owed_row.outbox_id
-                    FROM events.outbox_owed owed_row
-                    WHERE owed_row.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
-                        AND owed_row.aggregate_id = lanes.aggregate_id
-                        AND owed_row.subscriber = sqlc.arg(subscriber)::text
-                        AND owed_row.next_retry_at < 'infinity'
-                        AND owed_row.outbox_id > scan_end.id
-                    ORDER BY owed_row.aggregate_type, owed_row.outbox_id
-                    LIMIT 1
-                )
-            )
-        END AS id,
+        LEAST(scan_end.id, 9223372036854775807 - 1) + 1 AS id,
         '' AS event_type,
         NULL AS payload,
         NULL AS occurred_at,
         0 AS retry_count,
-        4 AS state,
+        3 AS state,
         false AS owed,
         false AS marked,
         0 AS bytes_before
     FROM (
-        -- scan_end: the last event of a full scan. Its reach limits how far a lane skips ahead.
-        SELECT
-            stored.id,
-            LEAST(
-                LEAST(stored.id, 9223372036854775807 - 100000) + 100000,
-                LEAST(GREATEST(stored.id, sqlc.arg(sure)::bigint), 9223372036854775807 - 1) + 1
-            ) AS reach
+        -- scan_end: the last event of a full scan.
+        SELECT stored.id
         FROM events.outbox stored
         WHERE stored.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
             AND stored.aggregate_id = lanes.aggregate_id
@@ -779,7 +499,7 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
 --               retry is waiting.
 --   dead        Whether the subscriber has dead letters.
 --
--- Indexes: outbox_retry_due_idx, outbox_owed_due_idx.
+-- Index: outbox_owed_due_idx.
 (
     SELECT
         due.id, due.aggregate_type, due.aggregate_id, due.next_retry_at,
@@ -793,33 +513,15 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
             row_number() OVER w AS nth,
             lead(page.id) OVER w IS NULL AS is_last
         FROM (
-            (
-                SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at, false AS replayed
-                FROM events.outbox d
-                WHERE NOT sqlc.arg(named)::boolean
-                    AND d.published_at IS NULL
-                    AND d.next_retry_at IS NOT NULL
-                    AND d.next_retry_at <= now()
-                    AND d.next_retry_at >= sqlc.arg(after_time)::timestamptz
-                    AND (d.next_retry_at, d.id)
-                        > (sqlc.arg(after_time)::timestamptz, sqlc.arg(after_id)::bigint)
-                ORDER BY d.next_retry_at, d.id
-                LIMIT sqlc.arg(page_size)::bigint
-            )
-            UNION ALL
-            (
-                SELECT
-                    d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at,
-                    d.retry_count = 0 AND d.last_error IS NULL
-                FROM events.outbox_owed d
-                WHERE d.subscriber = sqlc.arg(subscriber)::text
-                    AND d.next_retry_at <= now()
-                    AND (d.next_retry_at, d.outbox_id)
-                        > (sqlc.arg(after_time)::timestamptz, sqlc.arg(after_id)::bigint)
-                ORDER BY d.next_retry_at, d.outbox_id
-                LIMIT sqlc.arg(page_size)::bigint
-            )
-            ORDER BY next_retry_at, id
+            SELECT
+                d.outbox_id AS id, d.aggregate_type, d.aggregate_id, d.next_retry_at,
+                d.retry_count = 0 AND d.last_error IS NULL AS replayed
+            FROM events.outbox_owed d
+            WHERE d.subscriber = sqlc.arg(subscriber)::text
+                AND d.next_retry_at <= now()
+                AND (d.next_retry_at, d.outbox_id)
+                    > (sqlc.arg(after_time)::timestamptz, sqlc.arg(after_id)::bigint)
+            ORDER BY d.next_retry_at, d.outbox_id
             LIMIT sqlc.arg(page_size)::bigint
         ) page
         WINDOW w AS (ROWS CURRENT ROW)
@@ -837,8 +539,7 @@ SELECT (SELECT o.payload FROM events.outbox o WHERE o.id = sqlc.arg(id)::bigint)
         THEN false
         ELSE NOT sqlc.arg(hold_back)::boolean OR NOT EXISTS (
             SELECT FROM events.outbox_blockers(
-                sqlc.arg(subscriber)::text,
-                sqlc.arg(named)::boolean,
+                sqlc.arg(subscriber)::text, true,
                 due.aggregate_type, due.aggregate_id,
                 GREATEST(due.id, -9223372036854775807) - 1
             )
@@ -865,43 +566,16 @@ SELECT
             SELECT
                 v.next_retry_at AS at,
                 (sqlc.arg(others)::bigint >> (uuid_hash(v.aggregate_id) & 63)) & 1 = 0 AS mine
-            FROM (
-                (
-                    SELECT w.next_retry_at, w.aggregate_id
-                    FROM events.outbox w
-                    WHERE NOT sqlc.arg(named)::boolean
-                        AND w.published_at IS NULL
-                        AND w.next_retry_at > now()
-                        AND w.next_retry_at < 'infinity'
-                    ORDER BY w.next_retry_at
-                    LIMIT 100
-                )
-                UNION ALL
-                (
-                    SELECT w.next_retry_at, w.aggregate_id
-                    FROM events.outbox_owed w
-                    WHERE w.subscriber = sqlc.arg(subscriber)::text
-                        AND w.next_retry_at > now()
-                        AND w.next_retry_at < 'infinity'
-                    ORDER BY w.next_retry_at
-                    LIMIT 100
-                )
-            ) v
+            FROM events.outbox_owed v
+            WHERE v.subscriber = sqlc.arg(subscriber)::text
+                AND v.next_retry_at > now()
+                AND v.next_retry_at < 'infinity'
             ORDER BY v.next_retry_at
             LIMIT CASE sqlc.arg(others)::bigint WHEN 0 THEN 1 ELSE 100 END
         ) upcoming
         HAVING count(*) > 0
     ),
     COALESCE(
-        (
-            SELECT true
-            FROM events.outbox x
-            WHERE NOT sqlc.arg(named)::boolean
-                AND x.published_at IS NULL
-                AND x.next_retry_at >= 'infinity'
-            ORDER BY x.next_retry_at DESC
-            LIMIT 1
-        ),
         (
             SELECT true
             FROM events.outbox_owed x

@@ -40,4 +40,4 @@ SELECT
 -- of them may have gone to sleep just as the gate opened. Publishers sent no NOTIFY while the gate
 -- was open, so that worker does not know of their events.
 SELECT pg_notify(sqlc.arg(channel)::text, '')
-WHERE EXISTS (SELECT FROM events.outbox_group);
+WHERE EXISTS (SELECT FROM events.outbox_group g WHERE g.name <> '');

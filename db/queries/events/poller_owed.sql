@@ -20,7 +20,7 @@
 WITH
 -- subscription: the subscriber's settings.
 subscription AS MATERIALIZED (
-    SELECT s.patterns, s.group_name <> '' AS named, s.since, s.withheld
+    SELECT s.patterns, s.since, s.withheld
     FROM events.outbox_subscriber s
     WHERE s.name = sqlc.arg(subscriber)::text
 ),
@@ -93,8 +93,7 @@ later AS (
             AND e.id > h.outbox_id
             AND (e.next_retry_at IS NULL OR NOT e.id <@ subscription.withheld)
             AND (
-                e.published_at IS NOT NULL AND NOT subscription.named
-                OR e.published_at < subscription.since
+                e.published_at < subscription.since
                 OR EXISTS (SELECT FROM events.outbox_bit(sqlc.arg(subscriber)::text, e.id))
             )
             AND NOT EXISTS (

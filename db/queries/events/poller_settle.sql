@@ -1,93 +1,6 @@
--- Writes batches of delivery outcomes to the events' own rows. poller/internal/settle does so for a
--- lone subscriber: the only subscriber of the unnamed group (the worker program without a group
--- name). The outcomes of other subscribers go through poller_marks.sql, but share the checks
--- DoubtfulEvents and LockedEvents.
---
--- Each update applies only while published_at is NULL. A failure is recorded only if retry_count is
--- also unchanged since the fetch. So a batch can safely be repeated if the result of its commit is
--- unknown.
---
--- The queries run on the connection pool, whose planner settings the worker does not control. Two
--- idioms keep them on outbox_pkey (db/queries/README.md lists all such hints):
---   - COALESCE(published_at, 'infinity') = 'infinity' means "unpublished", but matches no partial
---     index. With stale statistics, the planner would scan the whole of such an index.
---   - A (SELECT) around an array hides its length. For a thousand ids, the planner would otherwise
---     prefer a sequential scan of a medium-sized table.
-
--- name: MarkPublishedBatch :exec
--- Sets published_at on the given events.
---
--- The last condition is always true. It changes settings for this transaction only, in the same
--- round trip and through any pooler. The lock timeout is short because one locked event delays the
--- whole batch. Unless `durable` is set, the commit does not wait for fsync.
-UPDATE events.outbox
-SET published_at = now()
-WHERE id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-    AND COALESCE(published_at, 'infinity') = 'infinity'
-    AND (
-        SELECT set_config('lock_timeout', '1s', true)
-            || CASE
-                WHEN NOT sqlc.arg(durable)::boolean
-                THEN set_config('synchronous_commit', 'off', true)
-                ELSE 'as it is'
-            END
-    ) IS NOT NULL;
-
--- name: MarkRecognised :execrows
--- Like MarkPublishedBatch, but updates only rows that are still the events that were fetched. A
--- failover can reuse their ids: see poller/internal/settle/identity.go. It includes the check of
--- Fence.
---
---   ids     In ascending order, because width_bucket finds an id's position by binary search.
---   marks   24 bytes for each id: the event's occurred_at and aggregate_id in binary form.
---   server  The start time of the server from which the events were fetched.
-UPDATE events.outbox
-SET published_at = now()
-WHERE id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-    AND COALESCE(published_at, 'infinity') = 'infinity'
-    AND timestamptz_send(occurred_at) || uuid_send(aggregate_id)
-        = substr(sqlc.arg(marks)::bytea, width_bucket(id, sqlc.arg(ids)::bigint[]) * 24 - 23, 24)
-    AND pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
-    AND (SELECT events.outbox_fence(sqlc.arg(subscriber)::text, sqlc.arg(registration)::bigint))
-    AND (
-        SELECT set_config('lock_timeout', '1s', true)
-            || CASE
-                WHEN NOT sqlc.arg(durable)::boolean
-                THEN set_config('synchronous_commit', 'off', true)
-                ELSE 'as it is'
-            END
-    ) IS NOT NULL;
-
--- name: MarkRecognisedRange :execrows
--- Like MarkRecognised, for a batch that covers most of a range of ids, so that one index scan reads
--- the batch. `marks` has 24 bytes for every id of the range. Ids outside the batch have filler
--- bytes that match no event. The CASE repeats the range test to guard the offset into `marks`,
--- because PostgreSQL may evaluate conditions in any order.
-UPDATE events.outbox
-SET published_at = now()
-WHERE id BETWEEN sqlc.arg(first_id)::bigint AND sqlc.arg(last_id)::bigint
-    AND COALESCE(published_at, 'infinity') = 'infinity'
-    AND CASE
-        WHEN id BETWEEN sqlc.arg(first_id)::bigint AND sqlc.arg(last_id)::bigint
-        THEN timestamptz_send(occurred_at) || uuid_send(aggregate_id)
-            = substr(sqlc.arg(marks)::bytea, (id - sqlc.arg(first_id)::bigint)::int * 24 + 1, 24)
-    END
-    AND pg_postmaster_start_time() = sqlc.arg(server)::timestamptz
-    AND (SELECT events.outbox_fence(sqlc.arg(subscriber)::text, sqlc.arg(registration)::bigint))
-    AND (
-        SELECT set_config('lock_timeout', '1s', true)
-            || CASE
-                WHEN NOT sqlc.arg(durable)::boolean
-                THEN set_config('synchronous_commit', 'off', true)
-                ELSE 'as it is'
-            END
-    ) IS NOT NULL;
-
--- name: Fence :exec
--- Fails if the group's subscriptions have changed since the events were fetched. `subscriber` is
--- any of the worker's subscribers, and `registration` its fencing token: see
--- db/schema/09_deploys.sql.
-SELECT events.outbox_fence(sqlc.arg(subscriber)::text, sqlc.arg(registration)::bigint);
+-- The checks with which poller/internal/settle finds out why it could not write a batch of
+-- outcomes. They run on the connection pool, whose planner settings the worker does not control. A
+-- (SELECT) around an array hides its length, which keeps the planner from a sequential scan.
 
 -- name: ServerStarted :one
 -- Returns the server's start time, which changes with a restart or a failover.
@@ -143,17 +56,18 @@ WHERE o.alike IS NOT TRUE
 -- Returns the given events whose outcome cannot be written now. Another transaction has locked the
 -- event, or the subscriber's row for it in events.outbox_owed.
 --
--- A row is locked if a plain SELECT finds it and SKIP LOCKED does not. Only a lone subscriber
--- updates the event's row, so for other subscribers the query tries just FOR KEY SHARE on that row.
+-- A row is locked if a plain SELECT finds it and SKIP LOCKED does not. Only the outcomes that
+-- `updates` flags can change the event's row, so for the others the query tries just FOR KEY SHARE.
 SELECT DISTINCT o.id::bigint
 FROM (
     SELECT
         unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
-        unnest((SELECT sqlc.arg(subscribers)::text[])) AS name
+        unnest((SELECT sqlc.arg(subscribers)::text[])) AS name,
+        unnest((SELECT sqlc.arg(updates)::boolean[])) AS updates
 ) o
 WHERE
     (SELECT true FROM events.outbox e WHERE e.id = o.id) IS DISTINCT FROM CASE
-        WHEN sqlc.arg(lone)::boolean THEN (
+        WHEN o.updates THEN (
             SELECT true
             FROM events.outbox e
             WHERE e.id = o.id
@@ -200,43 +114,3 @@ WHERE (
         AND m.block = o.block
     FOR NO KEY UPDATE SKIP LOCKED
 );
-
--- name: MarkRetryBatch :many
--- Records failed attempts, schedules their retries, and returns the times of those retries.
--- retry_counts has the counts that were fetched, and new_counts the counts to store. Delays are in
--- microseconds.
-UPDATE events.outbox o
-SET retry_count = failure.new_count,
-    last_error = failure.last_error,
-    next_retry_at = now() + failure.delay_us * interval '1 microsecond'
-FROM (
-    SELECT
-        unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
-        unnest((SELECT sqlc.arg(retry_counts)::int[])) AS retry_count,
-        unnest((SELECT sqlc.arg(new_counts)::int[])) AS new_count,
-        unnest((SELECT sqlc.arg(last_errors)::text[])) AS last_error,
-        unnest((SELECT sqlc.arg(delays_us)::bigint[])) AS delay_us
-) failure
-WHERE o.id = failure.id
-    AND o.retry_count = failure.retry_count
-    AND COALESCE(o.published_at, 'infinity') = 'infinity'
-RETURNING o.id, o.next_retry_at;
-
--- name: MarkDeadBatch :many
--- Turns events into dead letters, which are not retried. retry_count becomes at least 10, because
--- the classic design (see schema_specification.sql) identifies a dead letter by retry_count >= 10.
--- LEAST prevents an integer overflow. Returns the ids of the events that it has changed.
-UPDATE events.outbox o
-SET retry_count = GREATEST(LEAST(o.retry_count, 2147483646) + 1, 10),
-    last_error = failure.last_error,
-    next_retry_at = 'infinity'
-FROM (
-    SELECT
-        unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
-        unnest((SELECT sqlc.arg(retry_counts)::int[])) AS retry_count,
-        unnest((SELECT sqlc.arg(last_errors)::text[])) AS last_error
-) failure
-WHERE o.id = failure.id
-    AND o.retry_count = failure.retry_count
-    AND COALESCE(o.published_at, 'infinity') = 'infinity'
-RETURNING o.id;

@@ -17,7 +17,7 @@
 -- `behind` inlines events.outbox_checkpoint, whose call would cost a quarter of the statement. The
 -- anchor of an idle subscriber is the newest event, and needs no lookup of its own.
 --
--- Indexes: outbox_pkey, outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
+-- Indexes: outbox_pkey, outbox_owed_due_idx, outbox_owed_onward_idx.
 SELECT json_strip_nulls(json_build_object(
     'subscribers', readers.changed,
     'group', CASE
@@ -67,23 +67,12 @@ FROM (
         SELECT
             r.name, r.erasures, r.registration, r.since, r.paused_at, r.walked,
             r.unread, r.anchor_id, r.anchor_at,
-            LEAST(
-                (
-                    SELECT o.next_retry_at
-                    FROM events.outbox_owed o
-                    WHERE o.subscriber = r.name
-                    ORDER BY o.next_retry_at
-                    LIMIT 1
-                ),
-                (
-                    SELECT e.next_retry_at
-                    FROM events.outbox e
-                    WHERE NOT sqlc.arg(named)::boolean
-                        AND e.published_at IS NULL
-                        AND e.next_retry_at IS NOT NULL
-                    ORDER BY e.next_retry_at
-                    LIMIT 1
-                )
+            (
+                SELECT o.next_retry_at
+                FROM events.outbox_owed o
+                WHERE o.subscriber = r.name
+                ORDER BY o.next_retry_at
+                LIMIT 1
             ) AS first_retry_at
         FROM events.outbox_subscriber r
         WHERE r.name = request.name
@@ -136,31 +125,19 @@ WHERE readers.changed IS NOT NULL
 -- FetchDue. The arrays are parallel, and the result has a character for each element: 's' if the
 -- retry is scanned, 'u' if it is unscanned, or '-' if there is none. If the last 1,000 due retries
 -- all belong to other workers, the first of those counts. Each 's' at the end is left out.
--- Indexes: outbox_owed_due_idx, outbox_retry_due_idx.
+-- Index: outbox_owed_due_idx.
 SELECT rtrim(string_agg(COALESCE((
     SELECT
         CASE WHEN (due.at, due.id) <= (request.after_time, request.after_id) THEN 's' ELSE 'u' END
     FROM (
         SELECT d.*, row_number() OVER (ORDER BY d.at DESC, d.id DESC ROWS CURRENT ROW) AS nth
         FROM (
-            (
-                SELECT e.next_retry_at AS at, e.id, e.aggregate_id
-                FROM events.outbox e
-                WHERE NOT sqlc.arg(named)::boolean
-                    AND e.published_at IS NULL
-                    AND e.next_retry_at <= now()
-                ORDER BY e.next_retry_at DESC, e.id DESC
-                LIMIT 1000
-            )
-            UNION ALL
-            (
-                SELECT o.next_retry_at, o.outbox_id, o.aggregate_id
-                FROM events.outbox_owed o
-                WHERE o.subscriber = request.name
-                    AND o.next_retry_at <= now()
-                ORDER BY o.next_retry_at DESC, o.outbox_id DESC
-                LIMIT 1000
-            )
+            SELECT o.next_retry_at AS at, o.outbox_id AS id, o.aggregate_id
+            FROM events.outbox_owed o
+            WHERE o.subscriber = request.name
+                AND o.next_retry_at <= now()
+            ORDER BY o.next_retry_at DESC, o.outbox_id DESC
+            LIMIT 1000
         ) d
     ) due
     WHERE (sqlc.arg(others)::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 0
@@ -175,24 +152,15 @@ FROM (
 ) request;
 
 -- name: AnyNew :execrows
--- Returns a row without columns if FetchNew or FetchNewOfGroup would find an event.
--- Index: outbox_unpublished_idx or outbox_pkey.
+-- Returns a row without columns if FetchNew would find an event.
+-- Index: outbox_pkey.
 SELECT
-WHERE CASE
-    WHEN sqlc.arg(named)::boolean THEN EXISTS (
-        SELECT FROM events.outbox o
-        WHERE o.id > sqlc.arg(cursor)::bigint
-        ORDER BY o.id
-        OFFSET 0
-    )
-    ELSE EXISTS (
-        SELECT FROM events.outbox u
-        WHERE u.published_at IS NULL
-            AND u.id > sqlc.arg(cursor)::bigint
-        ORDER BY u.id
-        OFFSET 0
-    )
-END;
+WHERE EXISTS (
+    SELECT FROM events.outbox o
+    WHERE o.id > sqlc.arg(cursor)::bigint
+    ORDER BY o.id
+    OFFSET 0
+);
 
 -- name: RosterDigest :one
 -- Returns a digest of the groups, the subscribers and a group's periods. It leaves out the

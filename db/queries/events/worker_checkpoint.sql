@@ -72,7 +72,6 @@ WITH anchored AS MATERIALIZED (
 )
 SELECT
     s.name, s.since, s.anchor_at,
-    (s.group_name <> '')::boolean AS named,
     (s.name IN (SELECT v.name FROM anchored v))::boolean AS valid,
     s.unread::text AS unread,
     ARRAY(
@@ -112,8 +111,7 @@ WHERE s.name = ANY (sqlc.arg(names)::text[])
 -- name: ScanUnmarked :one
 -- Does the work of events.outbox_scan for several subscribers of a group, and reads the events only
 -- once. It scans about `most` rows of the multirange `ids`, which must end below the largest
--- bigint. For each of `names`, `sinces` has the start time, and `wanted` its part of `ids`. The
--- unnamed group must set only_unpublished.
+-- bigint. For each of `names`, `sinces` has the start time, and `wanted` its part of `ids`.
 --
 --   reached    The id at which the scan has stopped, or the last of `ids`.
 --   newest_id  With newest_at, the newest event up to `reached`.
@@ -229,7 +227,6 @@ present AS MATERIALIZED (
                 ORDER BY d.id
                 OFFSET 0
             ) dead
-            WHERE sqlc.arg(named)::boolean
         )) AS id
         FROM unpublished u
     ) i
@@ -344,8 +341,7 @@ RETURNING s.name;
 --     true if that is another position.
 --   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 --
--- With ignore_pending, `wrong` depends on the sequence alone. The sweep sets it, because its plan
--- can be too old for the lookup.
+-- With ignore_pending, `wrong` depends on the sequence alone.
 --
 -- The result is JSON (see internal/pg/pgjson). It omits what is false or empty, and the position of
 -- a scan that has reached the end.
@@ -360,11 +356,8 @@ SELECT json_strip_nulls(json_build_object(
             END,
             0
         ) < COALESCE(s.anchor_id, 0)
-        OR (SELECT NOT sqlc.arg(ignore_pending)::boolean) AND EXISTS (
-            SELECT FROM unnest(unpublished.unmarked || slice.unmarked) AS u (id)
-            WHERE s.group_name <> ''
-                OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)
-        ),
+        OR (SELECT NOT sqlc.arg(ignore_pending)::boolean)
+            AND cardinality(unpublished.unmarked || slice.unmarked) > 0,
         false
     ),
     'missed', NULLIF(unpublished.unmarked || slice.unmarked, '{}'),
@@ -461,7 +454,7 @@ WHERE c.ids <> '{(,)}';
 -- row has only the id that the scan has reached, or the position before all ids if it got to up_to.
 --
 -- The other rows are unmarked events that the subscriber could handle now, except those that the
--- caller knows. poller_fetch.sql explains `named`, `others`, hold_back, known_ids and known_lanes.
+-- caller knows. poller_fetch.sql explains `others`, hold_back, known_ids and known_lanes.
 -- Indexes: outbox_pkey, and those of events.outbox_scan and events.outbox_blockers.
 WITH slice AS MATERIALIZED (
     SELECT s.unmarked, s.reached
@@ -482,27 +475,23 @@ SELECT
     COALESCE(s.reached, -9223372036854775807)::bigint AS id,
     ''::text AS aggregate_type,
     '00000000-0000-0000-0000-000000000000'::uuid AS aggregate_id,
-    ''::text AS event_type,
-    false AS retry
+    ''::text AS event_type
 FROM slice s
 UNION ALL
-SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.retry
+SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type
 FROM (
     SELECT i.id
     FROM (SELECT unnest(s.unmarked) AS id FROM slice s) i
     WHERE NOT i.id <@ (SELECT sqlc.arg(known_ids)::text::int8multirange)
 ) u
 CROSS JOIN LATERAL (
-    SELECT
-        o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.next_retry_at,
-        o.next_retry_at IS NOT NULL AND NOT sqlc.arg(named)::boolean AS retry
+    SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type
     FROM events.outbox o
     WHERE o.id = ANY (ARRAY[u.id])
     ORDER BY o.id
     OFFSET 0
 ) e
 WHERE (sqlc.arg(others)::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
-    AND (NOT e.retry OR e.next_retry_at <= now() AND NOT sqlc.arg(skip_retries)::boolean)
     AND (
         e.id <@ (
             (SELECT jsonb_object(sqlc.arg(known_lanes)::text[]))
@@ -513,11 +502,7 @@ WHERE (sqlc.arg(others)::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
         sqlc.arg(hold_back)::boolean
         AND EXISTS (
             SELECT FROM events.outbox_blockers(
-                sqlc.arg(subscriber)::text,
-                sqlc.arg(named)::boolean,
-                e.aggregate_type, e.aggregate_id,
-                -- An event in retry does not block itself.
-                e.id - e.retry::int
+                sqlc.arg(subscriber)::text, true, e.aggregate_type, e.aggregate_id, e.id
             )
         )
     );

@@ -18,42 +18,29 @@ SELECT (
 -- Scans a page of events, and returns the ids of those that a subscriber has yet to read and whose
 -- type matches `included` but not `excluded`. Pass last_id as after_id to get the next page.
 -- rule:pending
--- Indexes: outbox_pkey, outbox_unpublished_idx, outbox_mark_pkey.
+-- Indexes: outbox_pkey, outbox_mark_pkey.
 WITH
--- reader: the ids to scan. A checkpoint of the unnamed group ignores published events.
+-- reader: the ids to scan.
 reader AS MATERIALIZED (
     SELECT
         s.name, s.since,
-        CASE s.group_name WHEN '' THEN '{(,)}' ELSE events.outbox_checkpoint(s.name) END
+        events.outbox_checkpoint(s.name)
             * int8multirange(
                 int8range(LEAST(sqlc.arg(after_id)::bigint, 9223372036854775806), NULL, '()')
             ) AS ids
     FROM events.outbox_subscriber s
     WHERE s.name = sqlc.arg(subscriber)::text
 ),
--- page: the next events. Only one branch of the UNION ALL runs.
+-- page: the next events.
 page AS MATERIALIZED (
     SELECT e.id, e.event_type, e.published_at
     FROM reader, events.outbox_ranges(reader.ids) r
     CROSS JOIN LATERAL (
-        (
-            SELECT u.id, u.event_type, u.published_at
-            FROM events.outbox u
-            WHERE reader.since = 'infinity'
-                AND u.published_at IS NULL
-                AND u.id BETWEEN r.first_id AND r.last_id
-            ORDER BY u.id
-            LIMIT sqlc.arg(page_size)::bigint
-        )
-        UNION ALL
-        (
-            SELECT a.id, a.event_type, a.published_at
-            FROM events.outbox a
-            WHERE reader.since < 'infinity'
-                AND a.id BETWEEN r.first_id AND r.last_id
-            ORDER BY a.id
-            LIMIT sqlc.arg(page_size)::bigint
-        )
+        SELECT a.id, a.event_type, a.published_at
+        FROM events.outbox a
+        WHERE a.id BETWEEN r.first_id AND r.last_id
+        ORDER BY a.id
+        LIMIT sqlc.arg(page_size)::bigint
     ) e
     LIMIT sqlc.arg(page_size)::bigint
 )
@@ -69,8 +56,8 @@ SELECT
 FROM page e, reader;
 
 -- name: ProgressOf :many
--- Returns how far a subscriber has got with each of the given events, and keeps the archive from
--- deleting them. types_then has the subscriber's types at the last time that it still had to
+-- Returns how far a subscriber has got with each of the given events, and locks them as
+-- LockEvents does. types_then has the subscriber's types at the last time that it still had to
 -- process the event. If they match and the event is neither unread nor owed, it was handled.
 -- history_of and retired_at select the history: the subscriber's own, or one from Retirements.
 -- rule:pending
@@ -129,7 +116,7 @@ LEFT JOIN LATERAL (
 ) w ON true
 WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 ORDER BY e.id
-FOR KEY SHARE OF e;
+FOR NO KEY UPDATE OF e;
 
 -- name: Retirements :many
 -- Returns the subscribers that a move or a merge has removed, and that had one of the names that

@@ -31,7 +31,7 @@ ORDER BY p.subscriber, p.number;
 -- name: BeginPeriod :exec
 -- Starts a subscriber's next period. from_id is the lowest id that can still be committed.
 --
--- For a new subscriber of a named group, it also stores the ids of the unpublished events. `since`
+-- For a new subscriber, it also stores the ids of the unpublished events. `since`
 -- comes from clock_timestamp(), and so is later than this statement's snapshot. The stored ids
 -- therefore include every existing event whose published_at is set after `since`.
 --
@@ -100,13 +100,9 @@ SELECT
         SELECT s.since
         FROM events.outbox_subscriber s
         WHERE s.name = sqlc.arg(subscriber)::text
-            AND s.group_name <> ''
+            AND s.since < 'infinity'
     ), now()),
-    CASE
-        WHEN sqlc.arg(group_name)::text <> ''
-            AND sqlc.arg(served)::text[] = '{}'
-        THEN (SELECT u.ids FROM unpublished u)
-    END
+    CASE WHEN sqlc.arg(served)::text[] = '{}' THEN (SELECT u.ids FROM unpublished u) END
 FROM unmarked, dead;
 
 -- name: SetPeriodTypes :exec

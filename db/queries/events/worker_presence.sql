@@ -85,5 +85,4 @@ WHERE t.name LIKE ANY (ARRAY(
 )) OR EXISTS (
     SELECT FROM events.outbox_subscriber s
     WHERE t.name LIKE ANY (s.patterns)
-        AND (s.group_name <> '' OR s.missing_since IS NULL)
 );

@@ -212,8 +212,8 @@ WHERE GREATEST(q.resent_at, q.moved_at, q.replayed_at) > q.first_at;
 -- name: RecordReplayStart :exec
 -- Adds a subscriber's present progress to its history, so that RequestsOf can tell a replay from
 -- the deliveries that were outstanding before it. Unlike events.outbox_record_subscription, it
--- lists every owed row. Only these rows have equal recorded_at and registered_at. In the unnamed
--- group, published_at alone decides below the first unpublished id.
+-- lists every owed row. Only these rows have equal recorded_at and registered_at. For a row
+-- reader, published_at alone decides below the first unpublished id.
 -- rule:pending
 -- Indexes: outbox_unpublished_idx, outbox_mark_pkey, outbox_owed_due_idx.
 INSERT INTO events.outbox_subscription (
@@ -221,8 +221,8 @@ INSERT INTO events.outbox_subscription (
 )
 SELECT
     s.name, now(), s.name, s.group_name, last.types, last.received,
-    CASE s.group_name WHEN '' THEN LEAST(s.since, now()) ELSE s.since END,
-    s.withheld + CASE s.group_name WHEN '' THEN '{(,)}' - scan.ids ELSE '{}' END + (
+    CASE s.since WHEN 'infinity' THEN now() ELSE s.since END,
+    s.withheld + CASE s.since WHEN 'infinity' THEN '{(,)}' - scan.ids ELSE '{}' END + (
         SELECT COALESCE(
             range_agg(int8range(u.first_id, NULLIF(u.last_id, 9223372036854775807), '[]')), '{}'
         )
@@ -249,8 +249,7 @@ CROSS JOIN LATERAL (
 CROSS JOIN LATERAL (
     SELECT
         CASE
-            WHEN s.group_name <> '' THEN events.outbox_checkpoint(s.name)
-            WHEN s.since < 'infinity' THEN '{(,)}'
+            WHEN s.since < 'infinity' THEN events.outbox_checkpoint(s.name)
             ELSE int8multirange(int8range(COALESCE(
                 (SELECT min(e.id) FROM events.outbox e WHERE e.published_at IS NULL),
                 (SELECT max(e.id) FROM events.outbox e)
@@ -338,7 +337,7 @@ WITH absent AS MATERIALIZED (
     SELECT s.name, s.since
     FROM events.outbox_subscriber s
     WHERE s.group_name = ''
-        AND s.since < 'infinity'
+        AND s.missing_since IS NOT NULL
 )
 SELECT
     e.id, e.event_type,
@@ -357,6 +356,8 @@ SELECT
         UNION ALL
         SELECT ''
         WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity'
+            -- rule:mirror
+            AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
     )::text[] AS dead_for,
     ARRAY(
         SELECT s.name
@@ -398,7 +399,6 @@ JOIN events.outbox_subscriber s
 WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     AND (
         COALESCE(e.published_at, 'infinity') >= s.since
-            AND (s.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
             AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
         OR EXISTS (
             SELECT FROM events.outbox_owed w

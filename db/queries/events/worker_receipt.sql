@@ -17,8 +17,7 @@ WHERE r.outbox_id = sqlc.arg(id)::bigint
 SELECT
     d.position,
     COALESCE((
-        SELECT (e.published_at IS NULL OR sqlc.arg(named)::boolean)
-            AND NOT EXISTS (SELECT FROM events.outbox_bit(d.subscriber, e.id))
+        SELECT NOT EXISTS (SELECT FROM events.outbox_bit(d.subscriber, e.id))
             OR EXISTS (
                 SELECT FROM events.outbox_owed w
                 WHERE w.aggregate_type = e.aggregate_type
@@ -60,7 +59,6 @@ WHERE s.name = sqlc.arg(subscriber)::text
             AND NOT e.event_type LIKE ANY (sqlc.arg(excluded)::text[])
         FROM events.outbox e
         WHERE e.id = r.outbox_id
-            AND (s.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
     )
     AND NOT EXISTS (
         SELECT FROM events.outbox_owed w

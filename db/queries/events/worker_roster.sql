@@ -1,8 +1,8 @@
 -- Maintains the roster: the registered groups and subscribers. internal/group/roster runs most of
 -- these queries when a worker starts or takes over.
 --
---   walk  A backfill scan that precedes delivery to a subscriber that asks for earlier events or
---         was missing. `walked` stores the scan's position.
+--   walk  A backfill scan that precedes delivery to a subscriber that asks for earlier events.
+--         `walked` stores the scan's position.
 --
 -- db/queries/README.md explains the terms and the planner hints.
 
@@ -17,8 +17,8 @@ SELECT pg_advisory_lock_shared(sqlc.arg(lock_key)::int, hashtext(name))
 FROM unnest(sqlc.arg(names)::text[]) AS name;
 
 -- name: RosterGroups :many
--- Returns the named groups. `number` is added to the keys of the group's advisory locks. For
--- `stamps`, see SetGroupStamps.
+-- Returns the groups that have a row. `number` is added to the keys of the group's advisory locks.
+-- For `stamps`, see SetGroupStamps.
 SELECT g.name, g.number, g.stamps
 FROM events.outbox_group g
 ORDER BY g.name;
@@ -32,11 +32,9 @@ SELECT
     COALESCE(s.received, 'null')::jsonb AS received,
     COALESCE(s.registration, 0)::bigint AS registration,
     (s.missing_since IS NOT NULL)::boolean AS missing,
+    (s.since = 'infinity')::boolean AS row_reader,
     (
-        s.walked IS NULL AND CASE s.group_name
-            WHEN '' THEN s.since <> 'infinity'
-            ELSE s.since <> '-infinity' AND events.outbox_checkpoint(s.name) = '{(,)}'
-        END
+        s.walked IS NULL AND isfinite(s.since) AND events.outbox_checkpoint(s.name) = '{(,)}'
     )::boolean AS needs_backfill
 FROM events.outbox_subscriber s
 ORDER BY s.name;
@@ -51,10 +49,11 @@ ON CONFLICT DO NOTHING;
 
 -- name: SetGroupStamps :exec
 -- Records whether a group runs a hook (the audit or OnPublished) when it sets published_at. If it
--- does, no other group may set that column.
-UPDATE events.outbox_group
-SET stamps = sqlc.arg(stamps)::boolean
-WHERE name = sqlc.arg(name)::text;
+-- does, no other group may set that column. Only the unnamed group, number 0, can lack its row.
+INSERT INTO events.outbox_group (name, number, stamps)
+VALUES (sqlc.arg(name)::text, 0, sqlc.arg(stamps)::boolean)
+ON CONFLICT (name) DO UPDATE
+SET stamps = EXCLUDED.stamps;
 
 -- name: RosterTime :one
 -- Returns the start time of the transaction.
@@ -63,9 +62,6 @@ SELECT now()::timestamptz;
 -- name: SaveSubscriber :exec
 -- Stores a subscriber's types. It is then no longer missing, because the triggers record new types
 -- only for such a subscriber. A running walk starts over if the patterns change.
---
--- A checkpoint of the unnamed group ignores published events. It is reset while the subscriber
--- still lacks such events, so that the period which a trigger begins includes them.
 UPDATE events.outbox_subscriber s
 SET types = sqlc.arg(types)::text[],
     patterns = sqlc.arg(patterns)::text[],
@@ -76,7 +72,6 @@ SET types = sqlc.arg(types)::text[],
         THEN -9223372036854775807
         ELSE s.walked
     END,
-    unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
     missing_since = NULL
 WHERE s.name = sqlc.arg(name)::text;
 
@@ -113,7 +108,7 @@ FROM events.outbox_subscriber s, events.outbox e
 WHERE e.id = sqlc.arg(id)::bigint
     AND e.published_at IS NULL
     AND s.name <> ALL (sqlc.arg(except_for)::text[])
-    AND (s.group_name = '' OR e.event_type LIKE ANY (s.patterns))
+    AND e.event_type LIKE ANY (s.patterns)
     AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id));
 
 -- name: AddSubscriber :exec
@@ -130,8 +125,8 @@ VALUES (
 );
 
 -- name: BeginNow :exec
--- Makes a new subscriber start with the events that are unpublished now. Its checkpoint was built
--- from the unpublished events a moment earlier, so it contains all of them.
+-- Makes a subscriber start with the events that are unpublished now. Its checkpoint must contain
+-- all of them that it has not marked.
 UPDATE events.outbox_subscriber s
 SET since = clock_timestamp()
 WHERE s.name = sqlc.arg(subscriber)::text;
@@ -150,18 +145,10 @@ SET unread = COALESCE((
 WHERE s.name = sqlc.arg(subscriber)::text;
 
 -- name: SetMissing :exec
--- Records that the given subscribers are missing. The unnamed group sets published_at without
--- waiting for its missing subscribers, so `since` records the time from which they must catch up.
--- In that group their checkpoints are reset too, because AssignFailures can make failed events
--- pending for them in the meantime.
+-- Records that the given subscribers are missing.
 UPDATE events.outbox_subscriber
 SET missing_since = now(),
-    walked = NULL,
-    since = CASE group_name
-        WHEN '' THEN LEAST(since, now())
-        ELSE since
-    END,
-    unread = CASE group_name WHEN '' THEN '{(,)}' ELSE unread END
+    walked = NULL
 WHERE name = ANY (sqlc.arg(names)::text[]);
 
 -- name: NextFailedRows :one
@@ -200,9 +187,9 @@ FROM (
 ) page;
 
 -- name: AssignFailures :exec
--- Converts the row failures of the given events into owed rows of the given subscribers. For all
--- other subscribers the events become pending. `wanting` and wanted_types are parallel arrays that
--- pair a subscriber with a pattern.
+-- Copies the row failures of the given events to owed rows of the given subscribers, except for
+-- adopted dead letters. `wanting` and wanted_types are parallel arrays that pair a subscriber with
+-- a pattern.
 -- rule:pending
 -- Index: outbox_pkey.
 WITH
@@ -216,7 +203,12 @@ failed AS MATERIALIZED (
         AND COALESCE(o.published_at, 'infinity') = 'infinity'
         AND o.next_retry_at IS NOT NULL
         AND o.event_type LIKE ANY (sqlc.arg(wanted_types)::text[])
-    FOR NO KEY UPDATE SKIP LOCKED
+        AND (
+            o.next_retry_at = 'infinity'
+            AND o.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)
+        ) IS NOT TRUE
+    ORDER BY o.id
+    FOR NO KEY UPDATE
 ),
 -- owed: copies each failure to the subscribers that want the event and have not marked it.
 owed AS (
@@ -225,8 +217,8 @@ owed AS (
         next_retry_at
     )
     SELECT
-        f.id, w.name, f.aggregate_type, f.aggregate_id, false, f.retry_count, f.last_error,
-        f.next_retry_at
+        f.id, w.name, f.aggregate_type, f.aggregate_id, false, COALESCE(f.retry_count, 0),
+        f.last_error, f.next_retry_at
     FROM failed f
     JOIN (
         SELECT
@@ -236,23 +228,17 @@ owed AS (
     WHERE NOT EXISTS (SELECT FROM events.outbox_bit(w.name, f.id))
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
     RETURNING outbox_id, subscriber
-),
--- marked: sets the bits for the new owed rows.
-marked AS (
-    INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
-    SELECT
-        d.subscriber,
-        d.outbox_id >> 10,
-        bit_or(set_bit(0::bit(1024), (d.outbox_id & 1023)::int, 1))
-    FROM owed d
-    GROUP BY 1, 2
-    ORDER BY 1, 2
-    ON CONFLICT (subscriber, block) DO UPDATE
-    SET bits = k.bits | EXCLUDED.bits
 )
-UPDATE events.outbox e
-SET next_retry_at = NULL
-WHERE e.id = ANY (ARRAY(SELECT f.id FROM failed f));
+INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
+SELECT
+    d.subscriber,
+    d.outbox_id >> 10,
+    bit_or(set_bit(0::bit(1024), (d.outbox_id & 1023)::int, 1))
+FROM owed d
+GROUP BY 1, 2
+ORDER BY 1, 2
+ON CONFLICT (subscriber, block) DO UPDATE
+SET bits = k.bits | EXCLUDED.bits;
 
 -- name: FollowTypes :exec
 -- Makes the given owed rows due if a change of the subscriber's types affects them:
@@ -282,10 +268,8 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text
     END;
 
 -- name: Walk :one
--- Runs the next page of a subscriber's walk, which SaveSubscriber has started:
---   - In the unnamed group, a published event that the subscriber has not received gets an owed
---     row.
---   - In a named group, an event that was published before `since` is marked.
+-- Runs the next page of a subscriber's walk, which SaveSubscriber has started. It marks the events
+-- that were published before `since`.
 --
 -- The last page returns `ended`. Other pages return the id reached. last_id is the highest id in
 -- the table. No row is returned if another replica is running the walk, or if onward rows have yet
@@ -295,7 +279,7 @@ WHERE o.subscriber || '' = sqlc.arg(subscriber)::text
 WITH
 -- walker: locks the subscriber.
 walker AS MATERIALIZED (
-    SELECT s.name, s.group_name <> '' AS named, s.patterns, s.since, s.walked
+    SELECT s.name, s.since, s.walked
     FROM events.outbox_subscriber s
     WHERE s.name = sqlc.arg(subscriber)::text
         AND s.walked IS NOT NULL
@@ -311,52 +295,20 @@ walker AS MATERIALIZED (
 ),
 -- slice: the next page of events.
 slice AS MATERIALIZED (
-    SELECT e.id, e.event_type, e.published_at
+    SELECT e.id, e.published_at
     FROM events.outbox e
     WHERE e.id > (SELECT w.walked FROM walker w)
     ORDER BY e.id
     LIMIT sqlc.arg(page_size)::bigint
 ),
--- undelivered: the unmarked events that the normal fetch would not deliver.
-undelivered AS MATERIALIZED (
-    SELECT e.id, e.aggregate_type, e.aggregate_id
-    FROM events.outbox e
-    WHERE e.id = ANY (ARRAY(
-        SELECT r.id
-        FROM slice r, walker
-        WHERE CASE
-            WHEN NOT walker.named
-                AND r.published_at >= walker.since
-                AND r.event_type LIKE ANY (walker.patterns)
-            THEN NOT EXISTS (SELECT FROM events.outbox_bit(walker.name, r.id))
-        END
-    ))
-    FOR KEY SHARE OF e
-),
--- owed: makes them due now.
-owed AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT l.id, sqlc.arg(subscriber)::text, l.aggregate_type, l.aggregate_id, false
-    FROM undelivered l
-    ON CONFLICT (outbox_id, subscriber) DO NOTHING
-),
--- marked: sets the bits of those events and, in a named group, of the events published before
--- `since`.
 marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
     SELECT
         sqlc.arg(subscriber)::text,
         d.id >> 10,
         bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
-    FROM (
-        SELECT l.id
-        FROM undelivered l
-        UNION ALL
-        SELECT r.id
-        FROM slice r, walker
-        WHERE walker.named
-            AND r.published_at < walker.since
-    ) d
+    FROM slice d, walker
+    WHERE d.published_at < walker.since
     GROUP BY 2
     ORDER BY 2
     ON CONFLICT (subscriber, block) DO UPDATE
@@ -364,11 +316,7 @@ marked AS (
 )
 UPDATE events.outbox_subscriber t
 SET walked = reached.id,
-    since = CASE
-        WHEN reached.id IS NOT NULL THEN t.since
-        WHEN walker.named THEN '-infinity'
-        ELSE 'infinity'
-    END
+    since = CASE WHEN reached.id IS NOT NULL THEN t.since ELSE '-infinity' END
 FROM
     walker,
     (
@@ -387,7 +335,7 @@ RETURNING
 -- Index: outbox_pkey.
 UPDATE events.outbox_subscriber s
 SET walked = NULL,
-    since = CASE s.group_name WHEN '' THEN 'infinity' ELSE '-infinity' END::timestamptz
+    since = '-infinity'
 WHERE s.name = ANY (sqlc.arg(names)::text[])
     AND s.walked IS NOT NULL
     AND (
@@ -408,7 +356,6 @@ WHERE s.name = ANY (sqlc.arg(names)::text[])
 SELECT EXISTS (
     SELECT FROM events.outbox_subscriber s
     WHERE s.group_name <> sqlc.arg(group_name)::text
-        AND (s.group_name <> '' OR s.missing_since IS NULL)
         AND (
             sqlc.arg(event_type)::text = ANY (s.types)
             OR sqlc.arg(by_pattern)::boolean AND EXISTS (

@@ -145,7 +145,7 @@ func (h *Horizon) advance(ctx context.Context, q *eventsdb.Queries, searches []*
 	return err
 }
 
-// Begin creates the checkpoints for new subscribers of a named group. They cover the unpublished
+// Begin creates the checkpoints for new subscribers. They cover the unpublished
 // events and all ids above the horizon. Begin reads only unpublished events, in slices of pageSize
 // rows. So the caller must ensure afterwards that the subscribers need no event that is already
 // published.

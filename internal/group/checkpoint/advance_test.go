@@ -72,13 +72,13 @@ func (s *session) publish(events int) {
 }
 
 // subscribe replaces all subscribers with n new ones, which have marked the first 100 blocks.
-func (s *session) subscribe(group string, n int) (names []string) {
+func (s *session) subscribe(n int) (names []string) {
 	for i := range n {
 		names = append(names, fmt.Sprint(i))
 	}
 	s.run("DELETE FROM events.outbox_subscriber")
 	s.run(`INSERT INTO events.outbox_subscriber (name, group_name, since, claims)
-		SELECT name, $2, clock_timestamp(), false FROM unnest($1::text[]) name`, names, group)
+		SELECT name, 'shop', clock_timestamp(), false FROM unnest($1::text[]) name`, names)
 	s.run("INSERT INTO events.outbox_mark SELECT unnest($1::text[]), b, ~0::bit(1024) FROM generate_series(0, 99) b", names)
 	return names
 }
@@ -104,7 +104,6 @@ func TestSharedScanEqualsSeparateScans(t *testing.T) {
 		s.t = r
 		s.run("BEGIN")
 		defer s.run("ROLLBACK")
-		group := rapid.SampledFrom([]string{"shop", ""}).Draw(r, "group")
 		for _, id := range places {
 			state := rapid.SampledFrom([]string{"pending", "missing", "dead", "2019-01-01", "2020-01-01", "2022-01-01"}).Draw(r, fmt.Sprint(id))
 			s.run(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at, next_retry_at, retry_count)
@@ -114,7 +113,7 @@ func TestSharedScanEqualsSeparateScans(t *testing.T) {
 		for _, name := range names {
 			since := rapid.SampledFrom([]string{"-infinity", "2020-01-01", "2021-01-01"}).Draw(r, "since")
 			s.run(`INSERT INTO events.outbox_subscriber (name, group_name, since, claims)
-				SELECT unnest(ARRAY[$1, $1 || '2']), $2, $3::text::timestamptz, false`, name, group, since)
+				SELECT unnest(ARRAY[$1, $1 || '2']), 'shop', $2::text::timestamptz, false`, name, since)
 		}
 		a := Advancer{Horizon: Horizon{Sequence: sequence}}
 		for _, begins := range []bool{rapid.Bool().Draw(r, "begins"), false} {
@@ -145,35 +144,33 @@ func TestSharedScanEqualsSeparateScans(t *testing.T) {
 
 func TestCostDoesNotGrowWithSubscribers(t *testing.T) {
 	t.Parallel()
-	for _, group := range []string{"shop", ""} {
-		s := newSession(t)
-		s.publish(10_000)
-		rowsRead := func() (n int) {
-			s.check(s.conn.QueryRow(t.Context(), `SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE oid = 'events.outbox'::regclass
+	s := newSession(t)
+	s.publish(10_000)
+	rowsRead := func() (n int) {
+		s.check(s.conn.QueryRow(t.Context(), `SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE oid = 'events.outbox'::regclass
 				OR oid IN (SELECT indexrelid FROM pg_index WHERE indrelid = 'events.outbox'::regclass)`).Scan(&n))
-			return n
+		return n
+	}
+	cost := func(subscribers int) (statements, rows int) {
+		s.run("BEGIN")
+		defer s.run("ROLLBACK")
+		names := s.subscribe(subscribers)
+		// All have a backlog in block 8, in which each has handled a different event.
+		s.run("UPDATE events.outbox_mark SET bits = set_bit(0::bit(1024), 1 + subscriber::int, 1) WHERE block = 8")
+		s.statements = 0
+		before := rowsRead()
+		s.round(&Advancer{}, names)
+		s.round(&Advancer{}, names)
+		discarded, err := Check(t.Context(), s.q, sequence, names, 5000)
+		if err != nil || discarded {
+			t.Fatalf("Check returned %t and %v for right checkpoints", discarded, err)
 		}
-		cost := func(subscribers int) (statements, rows int) {
-			s.run("BEGIN")
-			defer s.run("ROLLBACK")
-			names := s.subscribe(group, subscribers)
-			// All have a backlog in block 8, in which each has handled a different event.
-			s.run("UPDATE events.outbox_mark SET bits = set_bit(0::bit(1024), 1 + subscriber::int, 1) WHERE block = 8")
-			s.statements = 0
-			before := rowsRead()
-			s.round(&Advancer{}, names)
-			s.round(&Advancer{}, names)
-			discarded, err := Check(t.Context(), s.q, sequence, names, 5000)
-			if err != nil || discarded {
-				t.Fatalf("Check returned %t and %v for right checkpoints", discarded, err)
-			}
-			return s.statements, rowsRead() - before
-		}
-		wantStatements, wantRows := cost(2)
-		statements, rows := cost(200)
-		if statements > wantStatements || rows > wantRows {
-			t.Errorf("group %q: 200 subscribers took %d statements and %d rows, want the %d and %d of two", group, statements, rows, wantStatements, wantRows)
-		}
+		return s.statements, rowsRead() - before
+	}
+	wantStatements, wantRows := cost(2)
+	statements, rows := cost(200)
+	if statements > wantStatements || rows > wantRows {
+		t.Errorf("200 subscribers took %d statements and %d rows, want the %d and %d of two", statements, rows, wantStatements, wantRows)
 	}
 }
 
@@ -181,22 +178,20 @@ func TestBacklogHoldsBackNoOtherCheckpoint(t *testing.T) {
 	t.Parallel()
 	s := newSession(t)
 	s.publish(45_000)
-	for _, group := range []string{"shop", ""} {
-		names := s.subscribe(group, 2)
-		s.run("DELETE FROM events.outbox_mark WHERE subscriber = '0'")
-		s.run("UPDATE events.outbox_mark SET bits = set_bit(bits, 0, 0) WHERE block IN (1, 25, 43)")
-		var a Advancer
-		s.round(&a, names)
-		s.run("UPDATE events.outbox_mark SET bits = ~0::bit(1024) WHERE block = 43")
-		s.round(&a, names)
-		for name, want := range map[string]string{"0": "{[1,)}", "1": "{[1024,1025),[25600,25601),[45001,)}"} {
-			if got := s.stored(name); got != want {
-				t.Errorf("group %q: %s has the checkpoint %s, want only its own unmarked events, %s", group, name, got, want)
-			}
+	names := s.subscribe(2)
+	s.run("DELETE FROM events.outbox_mark WHERE subscriber = '0'")
+	s.run("UPDATE events.outbox_mark SET bits = set_bit(bits, 0, 0) WHERE block IN (1, 25, 43)")
+	var a Advancer
+	s.round(&a, names)
+	s.run("UPDATE events.outbox_mark SET bits = ~0::bit(1024) WHERE block = 43")
+	s.round(&a, names)
+	for name, want := range map[string]string{"0": "{[1,)}", "1": "{[1024,1025),[25600,25601),[45001,)}"} {
+		if got := s.stored(name); got != want {
+			t.Errorf("%s has the checkpoint %s, want only its own unmarked events, %s", name, got, want)
 		}
-		if got := a.resumeAfter["0"]; got == 0 || got > sliceRows {
-			t.Errorf("group %q: the backlog was rescanned up to %d, want one slice", group, got)
-		}
+	}
+	if got := a.resumeAfter["0"]; got == 0 || got > sliceRows {
+		t.Errorf("the backlog was rescanned up to %d, want one slice", got)
 	}
 }
 
@@ -209,7 +204,7 @@ func TestChangeDuringAScanIsKept(t *testing.T) {
 		"UPDATE events.outbox SET occurred_at = 'epoch' WHERE id = 10":    "{(,)}",
 	} {
 		s := newSession(t)
-		names := s.subscribe("shop", 2)
+		names := s.subscribe(2)
 		s.publish(10)
 		s.round(&Advancer{}, names)
 		s.publish(10)
@@ -236,7 +231,7 @@ func TestCheckFindsAnyWrongCheckpoint(t *testing.T) {
 		fault  string
 		checks int
 	}{{fmt.Sprintf(unmark, 3000), 1}, {fmt.Sprintf(unmark, 4000), 4}, {"SELECT setval('events.outbox_id_seq', 5)", 1}} {
-		names := s.subscribe("shop", 3)
+		names := s.subscribe(3)
 		s.round(&Advancer{}, names)
 		s.run(c.fault)
 		for i := 1; i <= c.checks; i++ {

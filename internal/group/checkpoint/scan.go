@@ -28,7 +28,7 @@ func unfinished(searches []*search) []*search {
 	return slices.DeleteFunc(slices.Clone(searches), func(s *search) bool { return len(s.rest) == 0 })
 }
 
-// scope says which events a scan reads. The unnamed group ignores published events in any scope.
+// scope says which events a scan reads.
 type scope int
 
 const (
@@ -50,8 +50,7 @@ func scan(ctx context.Context, q *eventsdb.Queries, searches []*search, of scope
 	if len(searches) == 0 {
 		return slice{}, nil
 	}
-	named := searches[0].Named
-	p := eventsdb.ScanUnmarkedParams{Named: named, OnlyUnpublished: of == unpublishedEvents || !named, Most: int32(rows)}
+	p := eventsdb.ScanUnmarkedParams{OnlyUnpublished: of == unpublishedEvents, Most: int32(rows)}
 	var spans []idrange.Span
 	wanted := make(map[string]idSet)
 	for _, s := range searches {

@@ -18,7 +18,7 @@ import (
 func TestRoundsSlowDownWhileEventsOnlyWait(t *testing.T) {
 	t.Parallel()
 	s := newSession(t)
-	names := s.subscribe("shop", 1)
+	names := s.subscribe(1)
 	s.run("DELETE FROM events.outbox_mark")
 	s.publish(1)
 	synctest.Test(t, func(t *testing.T) {

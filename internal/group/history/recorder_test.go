@@ -111,7 +111,7 @@ func TestCatalogueGoesByRegisteredTypes(t *testing.T) {
 	if err != nil || len(types) != 1 {
 		t.Fatal(len(types), err)
 	}
-	if got := strings.Join(types[0].Subscribers, " "); got != "a/down a/missing" {
+	if got := strings.Join(types[0].Subscribers, " "); got != "a/down a/missing gone" {
 		t.Errorf("subscribers: %s", got)
 	}
 }

@@ -18,8 +18,8 @@
 //     the program is retired, that is deleted, once it has neither types nor events.
 //   - An owed row, in events.outbox_owed, is an event that one subscriber gets outside its normal
 //     fetch: a retry, a dead letter, a replay, or an event that has waited or moved.
-//   - A row failure is a retry or dead letter in the columns of events.outbox. Only the lone
-//     subscriber of the unnamed group writes those, and they name no subscriber.
+//   - A row failure is a retry or dead letter in the columns of events.outbox. It names no
+//     subscriber. Only a row reader writes one: see db/schema/07_retry_columns.sql.
 //   - A registration is the fencing token of a group's subscriptions. Outcomes and receipts count
 //     only under the registration under which their events were fetched.
 //

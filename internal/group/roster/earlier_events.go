@@ -22,7 +22,7 @@ func (t *takeover) addSubscribers(ctx context.Context, w work) error {
 			return err
 		}
 	}
-	err := t.forEach(ctx, added, func(e Editor, c change) error { return t.addSubscriber(ctx, e, w, c.after) })
+	err := t.forEach(ctx, added, func(e Editor, c change) error { return t.addSubscriber(ctx, e, c.after) })
 	if err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func (t *takeover) addSubscribers(ctx context.Context, w work) error {
 	}
 	err = t.forEach(ctx, added, func(e Editor, c change) error {
 		// A move must tell the events that have waited from those that are merely unread.
-		if t.Group != "" && !w.moves().involve(c.after.name) {
+		if !w.moves().involve(c.after.name) {
 			if err := periods.MarkServed(ctx, e.Queries, c.after.periods, c.after.types); err != nil {
 				return err
 			}
@@ -44,29 +44,18 @@ func (t *takeover) addSubscribers(ctx context.Context, w work) error {
 	return t.forEach(ctx, added, func(e Editor, c change) error { return t.reviewBacklog(ctx, e, w, c.after) })
 }
 
-func (t *takeover) addSubscriber(ctx context.Context, e Editor, w work, r record) error {
+func (t *takeover) addSubscriber(ctx context.Context, e Editor, r record) error {
 	since, _ := t.startOf(r)
 	p := eventsdb.AddSubscriberParams{Name: r.name, GroupName: t.Group, Types: r.types, Patterns: periods.Patterns(r.types), Since: since}
 	if err := e.Queries.AddSubscriber(ctx, p); err != nil {
 		return err
 	}
-	// In the unnamed group, a dead letter looks pending only once it has become another's owed row.
-	dead := eventsdb.PassDeadLettersParams{Subscriber: r.name, Patterns: []string{"%"}, Before: since}
-	if t.Group == "" {
-		_, dead.Patterns = flattenPatterns(w.failureRecipients)
-	}
-	if len(dead.Patterns) == 0 {
-		return nil
-	}
-	return e.finish(ctx, scans.PassDeadLetters(dead))
+	return e.finish(ctx, scans.PassDeadLetters(eventsdb.PassDeadLettersParams{Subscriber: r.name, Before: since}))
 }
 
 // startOf returns the time at which the events that a new subscriber gets were still unpublished.
-// In a named group that is [Program.Since], or else the start of a standby's earlier period.
+// That is [Program.Since], or else the start of a standby's earlier period.
 func (t *takeover) startOf(r record) (since pgtype.Timestamptz, standby *periods.Period) {
-	if t.Group == "" {
-		return pgtype.Timestamptz{InfinityModifier: pgtype.Infinity, Valid: true}, nil
-	}
 	since = pgtype.Timestamptz{Time: t.Since, Valid: true}
 	for _, period := range r.periods {
 		if period.HasEventsFor(r.types) && period.Since.Before(since.Time) {
@@ -127,13 +116,13 @@ func (t *takeover) reviewBacklog(ctx context.Context, e Editor, w work, r record
 	return err
 }
 
-// beginCheckpoints records the ids that new subscribers of a named group have to read: the events
+// beginCheckpoints records the ids that new subscribers have to read: the events
 // that were unpublished when the standby's period began, or else now. published_at has no index, so
 // any other start time gets no checkpoint, and needs a backfill.
 func (t *takeover) beginCheckpoints(ctx context.Context, added changes) error {
 	added = added.where(func(c change) bool {
 		_, standby := t.startOf(c.after)
-		return t.Group != "" && (t.unpublishedOnly || standby != nil)
+		return t.unpublishedOnly || standby != nil
 	})
 	err := checkpoint.Begin(ctx, t.Queries, &t.advancer.Horizon, added.names(), t.PageSize)
 	if err != nil {
@@ -185,6 +174,9 @@ func (r *Registrar) claim(ctx context.Context, conn *pgx.Conn, q *eventsdb.Queri
 func (r *Registrar) claimPage(ctx context.Context, conn *pgx.Conn, page eventsdb.ClaimOwedParams) error {
 	var claimed int64
 	err := withRosterLock(ctx, conn, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
+		if err := q.LockEvents(ctx, page.Ids); err != nil {
+			return err
+		}
 		claimed, err = q.ClaimOwed(ctx, page)
 		return err
 	})

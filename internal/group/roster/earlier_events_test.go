@@ -53,17 +53,6 @@ func TestEarlierEvents(t *testing.T) {
 			f.takeOver(worker)
 			f.wantUndelivered("ledger (backfill): 2 3")
 		}},
-		{"a subscriber that joins a lone one gets neither its attempts nor its dead letters", unnamed, func(f *fixture) {
-			f.deploy("ledger=Paid")
-			f.wantNoStatement("NextFailedRows", "no dead letter can look pending to a lone subscriber")
-			f.publish("Paid Paid Paid Paid Login")
-			f.stamp(1)
-			f.failRow(dead, 2)
-			f.failRow(retry, 3)
-			f.failRow(dead, 5) // Nobody has had this type, so an operator's retry must reach mail.
-			f.deploy("ledger=Paid mail=Paid,Login")
-			f.wantUndelivered("ledger: 2=dead 3=retry 4; mail: 3 4 5=row-failure")
-		}},
 		{"a new subscriber skips what the service's own poller has given up", named, func(f *fixture) {
 			f.addOwnPoller()
 			f.publish("Paid Paid")
@@ -85,11 +74,11 @@ func TestEarlierEvents(t *testing.T) {
 			f.deploy("ledger=Paid,Refund")
 			f.wantNoStatement("NextOwed", "a restart only samples the unclaimed events")
 		}},
-		{"a restart claims an event that an old replica has given up late", unnamed, func(f *fixture) {
+		{"a restart claims an event that an old replica has given up late", named, func(f *fixture) {
 			f.deploy("ledger=Paid")
-			f.publish("Paid")
-			f.stamp(1)
+			f.publish("Login") // Only a race gets a wanted type past the trigger.
 			f.fail("", dead, 1)
+			f.exec("UPDATE events.outbox SET event_type = 'Paid'")
 			f.deploy("ledger=Paid")
 			f.wantUndelivered("ledger: 1=due")
 		}},

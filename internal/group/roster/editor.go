@@ -19,17 +19,6 @@ func (e Editor) finish(ctx context.Context, list ...scans.Scan) error {
 	return scans.Finish(ctx, e.Queries, e.PageSize, list...)
 }
 
-// assignFailures returns the scan that turns row failures into owed rows of recipients, if any.
-func assignFailures(recipients []Subscriber) []scans.Scan {
-	if len(recipients) == 0 {
-		return nil
-	}
-	names, patterns := flattenPatterns(recipients)
-	return []scans.Scan{scans.RowFailures(func(ctx context.Context, q *eventsdb.Queries, ids []int64) error {
-		return q.AssignFailures(ctx, eventsdb.AssignFailuresParams{Ids: ids, Wanting: names, WantedTypes: patterns})
-	})}
-}
-
 // queueWaiting returns the scans that turn the events of the given types that wait for r into owed
 // rows, which block the later events of their aggregates. It counts them in queued, by subscriber.
 func queueWaiting(r record, types []string, queued map[string]int64) (list []scans.Scan) {
@@ -72,6 +61,9 @@ func (e Editor) mayNeedScans(ctx context.Context, c change) (bool, error) {
 // followTypes revives the dead letters of r whose type has returned, and makes the retries of its
 // dropped types due, so that they become dead letters and stop blocking their aggregates.
 func (r record) followTypes(ctx context.Context, q *eventsdb.Queries, ids []int64) error {
+	if err := q.LockEvents(ctx, ids); err != nil {
+		return err
+	}
 	return q.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: r.name, Ids: ids, Patterns: periods.Patterns(r.types), Reason: Unwanted})
 }
 
@@ -79,6 +71,9 @@ func (r record) followTypes(ctx context.Context, q *eventsdb.Queries, ids []int6
 // for the given types.
 func (e Editor) settleReceipts(ctx context.Context, name string, except []string) error {
 	ids, err := e.Queries.UnsettledReceipts(ctx, eventsdb.UnsettledReceiptsParams{Subscriber: name, Excluded: periods.Patterns(except)})
+	if err == nil && len(ids) > 0 {
+		err = e.Queries.LockEvents(ctx, ids)
+	}
 	if err != nil {
 		return err
 	}

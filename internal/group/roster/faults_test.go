@@ -88,7 +88,8 @@ func TestFailureAtAnyStatement(t *testing.T) {
 			f.deploy("ledger=Paid")
 			f.standBy("ledger=Refund")
 			f.publish("Paid Refund")
-			f.failRow(retry, 1)
+			f.fail("ledger", retry, 1)
+			f.process("ledger", 2)
 			f.stamp(2)
 		}},
 		{name: "the rollback of a move", group: unnamed, operation: register("ledger=Paid"), atomic: true, prepare: func(f *fixture) {

@@ -198,9 +198,16 @@ func (f *fixture) fail(name string, next nextAttempt, ids ...int64) {
 		FROM events.outbox WHERE id = ANY ($3)`, f.stored(name), string(next), ids)
 }
 
-// failRow records a row failure, as a lone subscriber does.
+// readRows makes row readers of the unnamed group's active subscribers, as a worker of schema 28
+// does.
+func (f *fixture) readRows() {
+	f.exec("UPDATE events.outbox_subscriber SET since = 'infinity' WHERE group_name = '' AND missing_since IS NULL")
+}
+
+// failRow records a row failure, whose count and error tell the event's id.
 func (f *fixture) failRow(next nextAttempt, id int64) {
-	f.exec("UPDATE events.outbox SET retry_count = 3, last_error = 'refused', next_retry_at = $1 WHERE id = $2", string(next), id)
+	f.exec(`UPDATE events.outbox SET last_error = 'error-' || id, next_retry_at = $1,
+		retry_count = id + CASE WHEN isfinite($1::timestamptz) THEN 0 ELSE 10 END WHERE id = $2`, string(next), id)
 }
 
 // replay asks for the event and all later ones again, as an operator does.
@@ -231,12 +238,12 @@ const undelivered = `
 			WHEN o.next_retry_at = 'infinity' THEN '=dead'
 			WHEN o.next_retry_at > now() THEN '=retry'
 			WHEN o.next_retry_at IS NOT NULL THEN '=due'
-			WHEN e.next_retry_at IS NOT NULL AND s.group_name = '' THEN '=row-failure' END), '' ORDER BY e.id)
+			WHEN e.next_retry_at IS NOT NULL AND s.since = 'infinity' THEN '=row-failure' END), '' ORDER BY e.id)
 		FROM events.outbox e
 		LEFT JOIN events.outbox_owed o ON o.outbox_id = e.id AND o.subscriber = s.name
 		WHERE o.outbox_id IS NOT NULL
 			OR e.event_type LIKE ANY (s.patterns) AND COALESCE(e.published_at, 'infinity') >= s.since
-			AND (s.group_name = '' OR e.id <@ events.outbox_checkpoint(s.name))
+			AND (s.since = 'infinity' OR e.id <@ events.outbox_checkpoint(s.name))
 			AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))))
 	FROM events.outbox_subscriber s ORDER BY s.name COLLATE "C" LIMIT 10`
 

@@ -26,21 +26,16 @@ func (p *Program) conflict(s state) error {
 	}
 
 	for _, name := range s.hooked {
-		switch {
-		case name == p.Group:
-		case p.Group == "":
-			return fmt.Errorf("group %s audits events or has OnPublished, so no worker without a group may mark them as published: give this one a group", name)
-		case p.Hooked:
-			return fmt.Errorf("group %s audits events or has OnPublished, and only one group can: start one of the two without", name)
+		if p.Hooked && name != p.Group {
+			return fmt.Errorf("%s audits events or has OnPublished, and only one group can: start one of the two without", groups.Describe(name))
 		}
 	}
 	for _, other := range s.others {
-		switch {
-		case p.has(other.name):
+		if p.has(other.name) {
 			return fmt.Errorf("another group has a subscriber %q: choose another name, or use `outbox subscriber rename`", other.name)
-		case other.isOwnPoller(): // A group with a hook must be able to replace that poller.
-		case other.group == "" && p.Hooked:
-			return errors.New("the unnamed group marks events as published, so only it can audit them or have OnPublished: name it with `outbox group rename '' NAME`")
+		}
+		if p.Hooked && other.needsConversion() {
+			return errors.New("the unnamed group's workers are of an earlier release and set published_at themselves, so no other group can audit events or have OnPublished: upgrade them first, or run `outbox group rename '' NAME`")
 		}
 	}
 	return nil

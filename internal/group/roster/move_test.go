@@ -78,15 +78,5 @@ func TestMove(t *testing.T) {
 			f.deploy("refunds=Refund<ledger")
 			f.wantUndelivered("ledger (missing):; refunds:")
 		}},
-		{"the row failures of a lone giver move", unnamed, func(f *fixture) {
-			f.deploy(before)
-			f.publish("Refund Refund Refund Paid")
-			f.stamp(1)
-			f.failRow(dead, 2)
-			f.failRow(retry, 3)
-			f.failRow(retry, 4)
-			f.deploy(after)
-			f.wantUndelivered("ledger: 4=retry; refunds: 2=dead 3=retry")
-		}},
 	})
 }

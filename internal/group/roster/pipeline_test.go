@@ -62,17 +62,15 @@ func TestRoundTripsDoNotGrowWithSubscribers(t *testing.T) {
 		return roundTrips
 	}
 	var stories []story
-	for _, group := range []string{named, unnamed} {
-		for _, events := range []int{0, 60} {
-			stories = append(stories, story{fmt.Sprintf("group %q, %d events", group, events), group, func(f *fixture) {
-				want := measure(f, events, 2)
-				for i, got := range measure(f, events, 20) {
-					if got > want[i] {
-						f.Errorf("%s took %d round trips with 20 subscribers, want the %d of two", starts[i].name, got, want[i])
-					}
+	for _, events := range []int{0, 60} {
+		stories = append(stories, story{fmt.Sprintf("%d events", events), named, func(f *fixture) {
+			want := measure(f, events, 2)
+			for i, got := range measure(f, events, 20) {
+				if got > want[i] {
+					f.Errorf("%s took %d round trips with 20 subscribers, want the %d of two", starts[i].name, got, want[i])
 				}
-			}})
-		}
+			}
+		}})
 	}
 	playStories(t, stories)
 }

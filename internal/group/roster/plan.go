@@ -23,8 +23,8 @@ func (p *Program) plan(s state) (next state, w work, err error) {
 	w.crossings = p.crossings(s.changesTo(ifNothingMoves))
 	next = p.apply(s, w.moves()).withLinks(s, w.crossings)
 	w.changes = s.changesTo(next)
-	w.hookChanged = p.Group != "" && slices.Contains(s.hooked, p.Group) != p.Hooked
-	w.failureRecipients = p.failureRecipients(s, w.changes, w.moves())
+	w.hookChanged = slices.Contains(s.hooked, p.Group) != p.Hooked
+	w.converts = slices.ContainsFunc(s.all(), record.needsConversion)
 	return next, w, errors.Join(next.check(), w.check())
 }
 
@@ -62,42 +62,4 @@ func (p *Program) apply(s state, moved moves) state {
 		next.records[sub.Name] = r
 	}
 	return next
-}
-
-// failureRecipients returns the subscribers to whom the row failures must pass. All pass if a
-// subscriber joins others in the unnamed group. Otherwise only those of dropped types do, and those
-// that move to a registered subscriber, whose marks can hide a row failure.
-func (p *Program) failureRecipients(s state, all changes, moved moves) (recipients []Subscriber) {
-	if p.Group != "" {
-		return nil
-	}
-	var dropped []string
-	for _, c := range all {
-		types := periods.Union(c.before.types, c.after.types)
-		if c.before.status == active && len(types) > 0 {
-			recipients = append(recipients, Subscriber{Name: c.after.name, Patterns: periods.Patterns(types)})
-		}
-		if c.after.status == active {
-			dropped = append(dropped, periods.Uncovered(c.before.types, c.after.types)...)
-		}
-	}
-	if !p.Lone() && slices.ContainsFunc(all, change.activates) {
-		return recipients
-	}
-	for _, m := range moved {
-		if s.has(m.taker) {
-			dropped = append(dropped, m.types.Include...)
-		}
-	}
-	return s.failureRecipientsOf(dropped)
-}
-
-// failureRecipientsOf returns the unnamed group's active subscribers, narrowed to the given types.
-func (s state) failureRecipientsOf(types []string) (recipients []Subscriber) {
-	for _, r := range slices.Concat(s.all(), s.others) {
-		if own := periods.Intersect(r.types, types); r.group == "" && r.status == active && len(own) > 0 {
-			recipients = append(recipients, Subscriber{Name: r.name, Patterns: periods.Patterns(own)})
-		}
-	}
-	return recipients
 }

@@ -204,29 +204,6 @@ func TestLinksStaySmall(t *testing.T) {
 	}
 }
 
-func TestFailureRecipients(t *testing.T) {
-	tests := []struct{ name, group, releases, want string }{
-		{"a restart leaves the row failures alone", unnamed, "a=P; a=P", ""},
-		{"a lone subscriber's successor finds them in the rows", unnamed, "a=P; b=P", ""},
-		{"all pass to a lone subscriber when another one joins", unnamed, "a=P,R; a=P,S b=P", "a[P R S]"},
-		{"all pass when a missing subscriber returns", unnamed, "a=P b=P; a=P; a=P b=P", "a[P]"},
-		{"those of a dropped type pass to all who had it", unnamed, "a=P,R b=R c=S; a=P b=R c=S", "a[R]b[R]"},
-		{"a missing subscriber gets none", unnamed, "a=P,R b=R; a=P,R; a=P", "a[R]"},
-		{"those that move to a registered subscriber pass to the giver first", unnamed, "a=P b=R; a=P; b=R,P<a", "a[P]"},
-		{"a named group has none", named, "a=P; a=P b=P", ""},
-	}
-	for _, test := range tests {
-		_, w := planOf(t, test.group, test.releases)
-		var got string
-		for _, sub := range w.failureRecipients {
-			got += fmt.Sprint(sub.Name, sub.Patterns)
-		}
-		if got != test.want {
-			t.Errorf("%s: recipients = %q, want %q: %s", test.releases, got, test.want, test.name)
-		}
-	}
-}
-
 // An event of a known type is not reported as having no subscriber.
 func TestKnownTypes(t *testing.T) {
 	next, _ := planOf(t, named, "a=A,B b=C,D; a=A b=C; b<a=A,C,E")

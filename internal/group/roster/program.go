@@ -12,7 +12,7 @@ import (
 // Program is the configuration that all replicas of a group share.
 type Program struct {
 	Group string
-	// Since is the start time for new subscribers of a named group. Zero means the time of the
+	// Since is the start time for new subscribers. Zero means the time of the
 	// first registration.
 	Since time.Time
 	// BeginNow makes new subscribers skip the events from before their first replica was ready.
@@ -62,10 +62,6 @@ func (p *Program) Names() []string {
 }
 
 func (p *Program) has(name string) bool { return slices.Contains(p.Names(), name) }
-
-// Lone reports whether the program is the unnamed group with at most one subscriber. Such a program
-// writes outcomes to the columns of events.outbox. All others set bits in events.outbox_mark.
-func (p *Program) Lone() bool { return p.Group == "" && len(p.Subscribers) <= 1 }
 
 // flattenPatterns returns every (subscriber, pattern) pair, as two parallel arrays for a query.
 func flattenPatterns(list []Subscriber) (names, patterns []string) {

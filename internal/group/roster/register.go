@@ -130,7 +130,7 @@ func (r *Registrar) prepareCheckpoints(ctx context.Context, q *eventsdb.Queries,
 		_, err := r.advancer.Round(ctx, q, retyped)
 		return err
 	}
-	if slices.ContainsFunc(all, change.adds) && r.Group != "" {
+	if slices.ContainsFunc(all, change.adds) {
 		_, err := r.advancer.Horizon.Await(ctx, q, publishersTimeout)
 		return err
 	}
@@ -173,7 +173,8 @@ func (t *takeover) reconcile(ctx context.Context, conn *pgx.Conn, q *eventsdb.Qu
 	case err != nil:
 		return false, err
 	case w.isEmpty() && (t.state.registration() != 0 || len(t.Subscribers) == 0):
-		return false, t.warnAboutLeftovers(ctx, q, t.state)
+		t.warnAboutLeftovers(t.state)
+		return false, nil
 	case !t.prepared:
 		t.prepared = true
 		return true, t.prepareCheckpoints(ctx, q, w.changes)

@@ -82,6 +82,13 @@ func TestRegister(t *testing.T) {
 			f.deployIn("crm", "sync=Paid")
 			f.must(check(f, "ledger=Paid", hooked))
 		}},
+		{"the unnamed group's hook does so too", unnamed, func(f *fixture) {
+			f.deploy("sync=Paid", hooked)
+			f.group = named
+			expect.Error(f.T, check(f, "ledger=Paid", hooked), "the unnamed group audits events")
+			f.deployIn(unnamed, "sync=Paid")
+			f.must(check(f, "ledger=Paid", hooked))
+		}},
 		{"only a move or a rename needs the history of subscriptions", named, func(f *fixture) {
 			f.revoke("SELECT ON events.outbox_subscription")
 			f.deploy("ledger=Paid")
@@ -133,16 +140,10 @@ func TestRegister(t *testing.T) {
 			f.wantLogs("own_poller_retired")
 			f.wantUndelivered("ledger:; mail:")
 		}},
-		{"a namesake in the unnamed group is reported once it has stopped", unnamed, func(f *fixture) {
-			other := f.db.Connect(f)
-			_, err := f.worker("ledger=Paid").Register(f.Context(), other, 0)
-			f.must(err)
-			f.deployIn(named, "ledger=Paid")
+		{"a namesake in the unnamed group is reported", named, func(f *fixture) {
+			f.deployIn(unnamed, "ledger=Paid")
+			f.deploy("ledger=Paid")
 			f.wantLogs("group_may_be_renamed subscriber:shop/ledger from:ledger")
-			_, err = other.Exec(f.Context(), "SELECT pg_advisory_unlock_all()")
-			f.must(err)
-			f.deployIn(named, "ledger=Paid")
-			f.wantLogs("unnamed_group_remains subscriber:ledger")
 		}},
 		{"a subscriber without types gets its types from the takeover, not from a standby", unnamed, func(f *fixture) {
 			f.exec("INSERT INTO events.outbox_subscriber (name) VALUES ('ledger')")
@@ -150,7 +151,7 @@ func TestRegister(t *testing.T) {
 			f.publish("Paid Paid Login")
 			f.stamp(1)
 			f.deploy("ledger=Paid")
-			f.wantUndelivered("ledger: 2")
+			f.wantUndelivered("ledger (backfill): 2")
 		}},
 	})
 }

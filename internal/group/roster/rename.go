@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/internal/group/periods"
-	"github.com/outbox/outbox/internal/group/scans"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -48,6 +47,11 @@ func (e Editor) Merge(ctx context.Context, group, name, otherGroup, otherName st
 	if err != nil || !found {
 		return err
 	}
+	if group == "" || otherGroup == "" {
+		if err := e.ConvertStopped(ctx); err != nil {
+			return err
+		}
+	}
 	s, err = readState(ctx, e.Queries, group)
 	if err != nil {
 		return err
@@ -58,12 +62,8 @@ func (e Editor) Merge(ctx context.Context, group, name, otherGroup, otherName st
 	if err := e.Queries.EndRegistration(ctx, []int64{kept.registration, other.registration}); err != nil {
 		return err
 	}
-	var queue []scans.Scan
-	if group == "" || otherGroup == "" {
-		queue = assignFailures(s.failureRecipientsOf(merged.types))
-	}
 	uncounted := make(map[string]int64)
-	queue = slices.Concat(queue, queueWaiting(kept, merged.types, uncounted), queueWaiting(other, merged.types, uncounted))
+	queue := slices.Concat(queueWaiting(kept, merged.types, uncounted), queueWaiting(other, merged.types, uncounted))
 	if err := e.finish(ctx, queue...); err != nil {
 		return err
 	}

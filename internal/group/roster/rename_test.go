@@ -103,6 +103,7 @@ func TestRename(t *testing.T) {
 			f.publish("Paid")
 			f.process("ledger", 1)
 			f.deploy("books=Paid")
+			f.readRows()
 			f.failRow(dead, 1)
 			f.must(f.rename("ledger", "books"))
 			f.wantUndelivered("books: 1=dead")

@@ -13,7 +13,7 @@ type state struct {
 	group   string
 	records map[string]record // the group's subscribers, by stored name
 	others  []record          // the subscribers of other groups
-	numbers map[string]int16  // the named groups
+	numbers map[string]int16  // the groups that have a row
 	hooked  []string          // the groups with a hook: see [Program.Hooked]
 }
 
@@ -33,6 +33,7 @@ type record struct {
 	links       []link
 
 	registration  int64
+	rowReader     bool // its only progress is in the rows of events.outbox
 	needsBackfill bool // only a scan of the whole table can find its earlier events
 	needsClaim    bool // it has yet to look at the events that had no subscriber
 }

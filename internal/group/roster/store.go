@@ -59,6 +59,7 @@ func recordOf(row eventsdb.RosterSubscribersRow) (record, error) {
 		knownTypes:    row.KnownTypes,
 		formerNames:   row.FormerNames,
 		registration:  row.Registration,
+		rowReader:     row.RowReader,
 		needsBackfill: row.NeedsBackfill,
 		needsClaim:    row.Claims,
 	}

@@ -41,11 +41,20 @@ func (t *takeover) step(ctx context.Context, w work) error {
 	switch registration := t.state.registration(); {
 	case registration != 0 && w.resubscribes():
 		return t.Queries.EndRegistration(ctx, []int64{registration})
+	case w.converts:
+		return t.Convert(ctx, t.Subscribers, t.Hooked)
 	case w.handsOver():
 		return t.handOver(ctx, w)
 	case w.isEmpty() && registration == 0:
 		return t.Queries.BeginRegistration(ctx, eventsdb.BeginRegistrationParams{Names: t.Names(), Registration: rand.Int64() | 1})
 	case slices.ContainsFunc(w.changes, change.adds):
+		inherits, err := t.inheritsRowFailures(ctx)
+		if err != nil {
+			return err
+		}
+		if inherits {
+			return t.Convert(ctx, t.Subscribers, t.Hooked)
+		}
 		return t.addSubscribers(ctx, w)
 	}
 
@@ -80,14 +89,6 @@ func (t *takeover) forEach(ctx context.Context, list changes, do func(Editor, ch
 // withoutEmptyScans returns w without the changes whose scans would find nothing. The scans
 // themselves share no round trips, because each locks its own rows in order.
 func (t *takeover) withoutEmptyScans(ctx context.Context, w work) (work, error) {
-	if len(w.failureRecipients) > 0 { // Row failures are about to become owed rows.
-		var failed []int64
-		_, err := scans.RowFailures(scans.Collect(&failed))(ctx, t.Queries, 1)
-		if err != nil || len(failed) > 0 {
-			return w, err
-		}
-		w.failureRecipients = nil
-	}
 	needed := make(map[string]bool)
 	err := t.forEach(ctx, w.changes.where(change.affectsEvents), func(e Editor, c change) (err error) {
 		needed[c.after.name], err = e.mayNeedScans(ctx, c)
@@ -132,9 +133,8 @@ func (t *takeover) handOver(ctx context.Context, w work) (err error) {
 	return t.save(ctx, rest)
 }
 
-// queueScans returns the scans that turn row failures and waiting events into owed rows.
-func (t *takeover) queueScans(w work) []scans.Scan {
-	list := assignFailures(w.failureRecipients)
+// queueScans returns the scans that turn waiting events into owed rows.
+func (t *takeover) queueScans(w work) (list []scans.Scan) {
 	for _, c := range w.changes.where(change.catchesUp) {
 		list = append(list, queueWaiting(c.before, c.after.types, t.queued)...)
 	}

@@ -20,11 +20,13 @@ func TestAddingAndDropping(t *testing.T) {
 		{"an added subscriber gets the events that were published since the standby was ready", unnamed, func(f *fixture) {
 			f.deploy("ledger=Paid")
 			f.publish("Paid")
+			f.stamp(1)
 			f.standBy("ledger=Paid mail=Paid")
 			f.publish("Paid")
-			f.stamp(1, 2)
+			f.process("ledger", 1, 2)
+			f.stamp(2)
 			f.deploy("ledger=Paid mail=Paid")
-			f.wantUndelivered("ledger:; mail: 2=due")
+			f.wantUndelivered("ledger:; mail: 2")
 		}},
 		{"a standby records its types only once", named, func(f *fixture) {
 			f.standBy("ledger=Paid")
@@ -69,7 +71,7 @@ func TestAddingAndDropping(t *testing.T) {
 			f.fail("ledger", retry, 1, 2)
 			f.fail("ledger", dead, 3)
 			f.deploy("ledger=Paid")
-			f.wantNoStatement("NextFailedRows", "a named group has no row failures")
+			f.wantNoStatement("NextFailedRows", "only a row reader has row failures")
 			f.wantUndelivered("ledger: 1=retry 2=due 3=dead")
 			// Released workers have stored this text, so Unwanted must not be reworded.
 			const stored = "the subscriber lacked this event when it stopped subscribing to the type; " +
@@ -86,15 +88,6 @@ func TestAddingAndDropping(t *testing.T) {
 			f.deploy("ledger=Paid")
 			f.wantUndelivered("ledger: 1=due 2=due")
 		}},
-		{"a lone subscriber keeps the row failures of a dropped type as owed rows", unnamed, func(f *fixture) {
-			f.deploy("ledger=Paid,Refund")
-			f.publish("Paid Refund Refund")
-			f.failRow(retry, 1)
-			f.failRow(retry, 2)
-			f.failRow(dead, 3)
-			f.deploy("ledger=Paid")
-			f.wantUndelivered("ledger: 1=row-failure 2=due 3=dead")
-		}},
 		{"a removed subscriber keeps its events until it returns", unnamed, func(f *fixture) {
 			f.deploy("ledger=Paid mail=Paid")
 			worker := f.worker("ledger=Paid")
@@ -103,10 +96,10 @@ func TestAddingAndDropping(t *testing.T) {
 			f.takeOver(worker)
 			f.wantLogs()
 			f.publish("Paid")
-			f.stamp(1)
+			f.process("ledger", 1)
 			f.wantUndelivered("ledger:; mail (missing): 1")
 			f.deploy("ledger=Paid mail=Paid")
-			f.wantUndelivered("ledger:; mail (backfill): 1")
+			f.wantUndelivered("ledger:; mail: 1")
 		}},
 	})
 }

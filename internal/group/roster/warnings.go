@@ -1,16 +1,12 @@
 package roster
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
-	"github.com/outbox/outbox/internal/pg/eventsdb"
-	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 // noteWarning reports whether the warning with the given key is due, which it is only once.
@@ -66,7 +62,7 @@ func (r *Registrar) askAboutMove(c crossing, taker record) {
 
 // warnAboutLeftovers logs one warning for each registered subscriber that this program appears to
 // have dropped or replaced.
-func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries, s state) error {
+func (r *Registrar) warnAboutLeftovers(s state) {
 	for _, other := range slices.Concat(s.all(), s.others) {
 		var text string
 		switch {
@@ -74,20 +70,10 @@ func (r *Registrar) warnAboutLeftovers(ctx context.Context, q *eventsdb.Queries,
 			text = "own_poller_publishes: the audit and OnPublished see only the events that are still unpublished when `outbox subscriber forget own-poller` retires your poller"
 		case other.group == r.Group && other.status == missing:
 			text = "subscriber_missing: this program does not have the subscriber, so its events are not delivered; if it was renamed, run `outbox subscriber rename`, and if it was removed permanently, `outbox subscriber forget`"
-		case other.group == "" && r.Group != "" && r.has(groups.Stored(r.Group, other.name)):
-			stopped, err := q.SubscriberFree(ctx, eventsdb.SubscriberFreeParams{LockKey: pgnames.SubscriberLock, Name: other.name})
-			if err != nil {
-				return err
-			}
-			if stopped { // Otherwise another running program has a subscriber of the same name.
-				text = "unnamed_group_remains: events stay unpublished while it does not run; if that was this program, see " +
-					manual.URL + "unnamed-group.md#naming-a-running-program"
-			}
 		}
 		due := text != "" && r.noteWarning(other.name)
 		if due {
 			r.Log.Warn().Str("subscriber", other.name).Msg(text)
 		}
 	}
-	return nil
 }

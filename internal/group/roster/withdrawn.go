@@ -39,6 +39,9 @@ func (r *Registrar) stopWithdrawn(ctx context.Context, q *eventsdb.Queries, ids 
 	if err != nil || len(coming) == 0 {
 		return err
 	}
+	if err := q.LockEvents(ctx, ids); err != nil {
+		return err
+	}
 	withdrawals, err := reasons.NewLog(q).Withdrawals(ctx, ids)
 	if err != nil {
 		return err

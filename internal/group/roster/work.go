@@ -7,12 +7,11 @@ import (
 
 // work is what a takeover has to do, in the order of the fields.
 type work struct {
-	renames []rename
-	// failureRecipients get the row failures of their patterns as owed rows.
-	failureRecipients []Subscriber
-	crossings         []crossing // between the names that result from the renames
-	changes           changes
-	hookChanged       bool
+	converts    bool // see [Editor.Convert]
+	renames     []rename
+	crossings   []crossing // between the names that result from the renames
+	changes     changes
+	hookChanged bool
 }
 
 // handsOver reports whether progress passes from one name to another.
@@ -24,7 +23,7 @@ func (w work) resubscribes() bool {
 }
 
 func (w work) isEmpty() bool {
-	return !w.handsOver() && !w.hookChanged && !slices.ContainsFunc(w.changes, change.needsWork)
+	return !w.converts && !w.handsOver() && !w.hookChanged && !slices.ContainsFunc(w.changes, change.needsWork)
 }
 
 // change is one subscriber's part of a takeover. Both records can be equal.

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/internal/group/periods"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -110,6 +111,7 @@ func infinity(sign pgtype.InfinityModifier) pgtype.Timestamptz {
 // PassDeadLetters makes a new subscriber skip the dead letters among the [RowFailures].
 func PassDeadLetters(p eventsdb.PassDeadLettersParams) Scan {
 	return rowFailuresFrom(pgtype.Infinity, func(ctx context.Context, q *eventsdb.Queries, ids []int64) error {
+		timeout.Progress(ctx)
 		p.Ids = ids
 		return q.PassDeadLetters(ctx, p)
 	})

@@ -28,6 +28,14 @@ func CheckName(group string) error {
 	return fmt.Errorf("invalid group name %.60q: use up to 40 characters from a-z, 0-9, _ and -, and begin with a letter or digit", group)
 }
 
+// Describe returns a group's name for use in a sentence.
+func Describe(group string) string {
+	if group == "" {
+		return "the unnamed group"
+	}
+	return "group " + group
+}
+
 // Stored returns a subscriber's name as the database stores it and operators see it. In a named
 // group that is "group/subscriber".
 func Stored(group, subscriber string) string {

@@ -99,6 +99,37 @@ func TestActionsKeepAggregatesTogether(t *testing.T) {
 	}
 }
 
+// The unnamed group's only subscriber has owed rows too, and the event's row mirrors them.
+func TestActionsInTheUnnamedGroup(t *testing.T) {
+	t.Parallel()
+	db := fixture.DatabaseWithEvents(t, fixture.IsPending)
+	fixture.RegisterSubscribers(t, db, "mail")
+	fixture.EndRowReaders(t, db)
+	o := bulkOperator{ctx: t.Context(), db: db.Pool}
+	if err := o.giveUp(); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		act    func() (int, error)
+		owed   []string
+		mirror string
+	}{
+		{o.retry, []string{"1 mail"}, "due"},
+		{o.pass, []string{"1 mail dead"}, "dead"},
+		{o.discard, nil, "none"},
+	} {
+		if changed, err := step.act(); err != nil || changed != 1 {
+			t.Fatalf("changed %d deliveries, want 1: %v", changed, err)
+		}
+		assertOwedRows(t, db, step.owed...)
+		mirror := fixture.QueryValue[string](t, db, `SELECT CASE WHEN next_retry_at IS NULL THEN 'none'
+			WHEN isfinite(next_retry_at) THEN 'due' ELSE 'dead' END FROM events.outbox WHERE published_at IS NULL`)
+		if mirror != step.mirror {
+			t.Errorf("the event's failure is %s, want %s", mirror, step.mirror)
+		}
+	}
+}
+
 // After a Pass, the next event that each subscriber has yet to receive is due, so that the worker
 // resumes the aggregate at once.
 func TestPassMakesTheNextLackedEventDue(t *testing.T) {
@@ -194,9 +225,9 @@ func TestReplayBesideAnArchive(t *testing.T) {
 	assertOwedRows(t, db, "2 mail onward")
 }
 
-// Retrying a Part that names no subscriber retries the event for the unnamed group. Failures in a
+// Retrying a Part that names no subscriber retries the event for the row readers. Failures in a
 // named group must not affect the progress that Follow reports.
-func TestFollowAWholeEventInTheUnnamedGroup(t *testing.T) {
+func TestFollowAWholeEventOfRowReaders(t *testing.T) {
 	t.Parallel()
 	db := fixture.DatabaseWithEvents(t, fixture.IsDead, fixture.IsDead, fixture.IsDead)
 	fixture.RegisterSubscribers(t, db, "crm", "mail", "search/index")

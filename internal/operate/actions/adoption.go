@@ -3,53 +3,47 @@ package actions
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// errOwnPoller rejects renaming [groups.OwnPoller]. After a rename, named groups would wait for the
+// errOwnPoller rejects renaming [groups.OwnPoller]. After a rename, the groups would wait for the
 // poller forever.
 var errOwnPoller = errors.New(groups.OwnPoller + " stands for your own poller: stop that, " +
 	"and retire it with `outbox subscriber forget " + groups.OwnPoller + "`")
 
-// afterUnnamedForgotten runs after a subscriber of the unnamed group is removed. If that was the
-// group's last subscriber, it hands the unpublished events over to the named groups.
-//
-// If the subscriber was [groups.OwnPoller], its pending events that no named group wants become
-// dead letters. Otherwise the failures stored in events.outbox are cleared, so that named groups
-// can set published_at.
-func afterUnnamedForgotten(ctx context.Context, q *eventsdb.Queries, wasPoller bool) error {
-	if wasPoller {
-		return q.KeepPollersEvents(ctx)
+// releaseAdopted extends a retry to the subscribers that have skipped an adopted dead letter. It
+// takes the row failures in failed, and the parts of p that name the retired poller. It adds the
+// deliveries that the subscribers will attempt to r.
+func (r *retryResult) releaseAdopted(ctx context.Context, q *eventsdb.Queries, p partBatch, failed []int64) error {
+	var adopted []int64
+	for i, subscriber := range p.Subscribers {
+		if subscriber == groups.OwnPoller {
+			adopted = append(adopted, p.Ids[i])
+		}
 	}
-	return q.ForgetRowFailures(ctx)
-}
-
-// handOverFailures extends a retry to the named groups, for events whose failure is stored in
-// events.outbox. Named groups ignore the retry columns of that table, and their subscribers skip
-// the dead letters that the service's own poller left there. So the event is queued in
-// events.outbox_owed for each subscriber that skipped it.
-//
-// It returns the events that the unnamed group will retry. If there are only named groups, it
-// instead returns the deliveries that they will attempt, and the number of events without a
-// subscriber.
-func handOverFailures(
-	ctx context.Context, q *eventsdb.Queries, failed []int64,
-) (forUnnamed []int64, forNamed []states.Part, unclaimed int, err error) {
-	released, err := q.ReleaseWithheld(ctx, failed)
+	if len(adopted)+len(failed) == 0 {
+		return nil
+	}
+	released, err := q.ReleaseWithheld(ctx, slices.Concat(failed, adopted))
 	if err != nil {
-		return nil, nil, 0, err
+		return err
 	}
-	onlyNamed, err := q.OnlyNamedGroups(ctx)
-	if err != nil || !onlyNamed {
-		return failed, nil, 0, err
+	for _, d := range released {
+		if !slices.Contains(failed, d.ID) { // A row failure stands for all of its deliveries.
+			r.parts = append(r.parts, states.Part{Event: d.ID, Subscriber: d.Name})
+		}
 	}
-
-	for _, r := range released {
-		forNamed = append(forNamed, states.Part{Event: r.ID, Subscriber: r.Name})
+	ended, err := q.EndAdopted(ctx, adopted)
+	for _, e := range ended {
+		if e.Unclaimed {
+			r.unclaimed++
+		} else {
+			r.count++
+		}
 	}
-	n, err := q.EndRowFailures(ctx, failed)
-	return nil, forNamed, int(n), err
+	return err
 }

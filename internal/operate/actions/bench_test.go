@@ -5,7 +5,6 @@ import (
 	"flag"
 	"io"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -23,20 +22,17 @@ var actionEvents = flag.Int("action-events", 500, "the smaller number of events 
 // BenchmarkActions reports how much longer each action takes for ten times the events, and the time
 // for the larger number. Both are medians, and include the search for the events.
 func BenchmarkActions(b *testing.B) {
-	for _, shape := range []struct{ name, subscriber, aggregate string }{
-		{"named/one-aggregate", "shop/mail", "md5('')::uuid"},
-		{"named/many-aggregates", "shop/mail", "gen_random_uuid()"},
-		{"named/100-aggregates", "shop/mail", "md5((i % 100)::text)::uuid"},
-		{"lone/one-aggregate", "mail", "md5('')::uuid"},
-		{"lone/many-aggregates", "mail", "gen_random_uuid()"},
-		{"lone/100-aggregates", "mail", "md5((i % 100)::text)::uuid"},
+	for _, shape := range []struct{ name, aggregate string }{
+		{"one-aggregate", "md5('')::uuid"},
+		{"many-aggregates", "gen_random_uuid()"},
+		{"100-aggregates", "md5((i % 100)::text)::uuid"},
 	} {
 		b.Run(shape.name, func(b *testing.B) {
 			few := actionTimes{}
 			many := actionTimes{}
 			for b.Loop() {
-				few.measure(b, shape.subscriber, shape.aggregate, *actionEvents)
-				many.measure(b, shape.subscriber, shape.aggregate, *actionEvents*10)
+				few.measure(b, shape.aggregate, *actionEvents)
+				many.measure(b, shape.aggregate, *actionEvents*10)
 			}
 			b.ReportMetric(0, "ns/op")
 			for action := range many {
@@ -56,7 +52,7 @@ func (a actionTimes) median(action string) float64 {
 
 // measure applies each action to n events. aggregate is an SQL expression, in which i is the
 // event's number.
-func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) {
+func (a actionTimes) measure(b *testing.B, aggregate string, n int) {
 	publish := func(db *pgtest.DB) {
 		db.Exec(b, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload)
 			SELECT 'order', `+aggregate+`, 'Placed', '{"data": 1}' FROM generate_series(1, $1) i`, n)
@@ -71,13 +67,13 @@ func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) 
 	}
 
 	// The other actions skip withdrawn events, so those get a database of their own.
-	db := databaseOf(b, subscriber)
-	o := bulkOperator{b.Context(), db.Pool, subscriber}
+	db := databaseWithSubscriber(b)
+	o := bulkOperator{b.Context(), db.Pool, "shop/mail"}
 	publish(db)
 	run("withdraw", func() (int, error) { return o.withdraw(states.Unpublished) })
 	db.Pool.Reset()
 
-	db = databaseOf(b, subscriber)
+	db = databaseWithSubscriber(b)
 	defer db.Pool.Reset()
 	o.db = db.Pool
 	publish(db)
@@ -88,9 +84,6 @@ func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) 
 	run("pass", o.pass)
 	run("discard", o.discard)
 
-	if !strings.Contains(subscriber, "/") { // Its discard has deleted the events.
-		publish(db)
-	}
 	db.Exec(b, "UPDATE events.outbox SET published_at = now()")
 	run("resend", o.resend)
 	run("end-resend", func() (int, error) { return o.withdraw(states.InReplay) })
@@ -99,12 +92,11 @@ func (a actionTimes) measure(b *testing.B, subscriber, aggregate string, n int) 
 	run("end-replay", func() (int, error) { return o.withdraw(states.InReplay) })
 }
 
-// databaseOf returns a new database in which the subscriber is registered.
-func databaseOf(b *testing.B, subscriber string) *pgtest.DB {
+// databaseWithSubscriber returns a new database in which shop/mail is registered.
+func databaseWithSubscriber(b *testing.B) *pgtest.DB {
 	db := pgtest.Database(b)
-	db.Exec(b, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns)
-		VALUES ($1, COALESCE(substring($1 FROM '(.*)/'), ''), '{Placed}', '{Placed}')`, subscriber)
-	db.Exec(b, "UPDATE events.outbox_subscriber SET since = '-infinity' WHERE group_name <> ''")
+	db.Exec(b, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
+		VALUES ('shop/mail', 'shop', '{Placed}', '{Placed}', '-infinity')`)
 	db.Exec(b, eventsdb.RestoreGroups)
 	return db
 }

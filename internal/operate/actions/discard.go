@@ -32,9 +32,8 @@ func CopyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) erro
 // longer dead letters. Each [states.Part] identifies one delivery: use [inspect.Find] or
 // [inspect.Choose] to get them. save must not be nil.
 //
-// If a dead letter belongs to one of several subscribers, only that subscriber's delivery is
-// deleted. The whole event is copied, but it stays in the outbox. An event also stays while a named
-// group has yet to receive it.
+// Only the subscriber's delivery is deleted. The whole event is copied, but it stays in the outbox,
+// and is published once no other subscriber waits for it. A row failure goes with its event.
 //
 // Discard commits in batches. Even after an error, it returns the number of parts that were
 // deleted.
@@ -114,7 +113,7 @@ func keepOutOfReplays(ctx context.Context, q *eventsdb.Queries, dead []states.Pa
 	var reached []states.Part
 	for _, s := range replaying {
 		for _, part := range dead {
-			if part.Subscriber == s.Name || part.Subscriber == "" && s.GroupName == "" {
+			if part.Subscriber == s.Name || part.Subscriber == "" && s.RowReader {
 				reached = append(reached, states.Part{Event: part.Event, Subscriber: s.Name})
 			}
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	registration "github.com/outbox/outbox/internal/group/roster"
-	"github.com/outbox/outbox/internal/group/scans"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -58,10 +57,10 @@ func forgetGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToC
 		return err
 	}
 	err = q.ForgetPeriodsOfGroup(ctx, g.Name)
-	if err != nil || g.Name != "" {
+	if err != nil || !g.HasPoller {
 		return err
 	}
-	return afterUnnamedForgotten(ctx, q, g.HasPoller)
+	return q.KeepPollersEvents(ctx)
 }
 
 // RenameGroup renames a group, and returns the new names of its subscribers. They keep their
@@ -134,41 +133,17 @@ func mergeGroup(ctx context.Context, q *eventsdb.Queries, all groupList, g *even
 	return slices.Concat(all[:i], all[i+1:]), q.ForgetGroup(ctx, newName)
 }
 
-// moveGroup renames g itself, but not its subscribers. A move to or from the unnamed group also
-// converts the stored progress, because only that group keeps its state in the columns of
-// events.outbox.
+// moveGroup renames g itself, but not its subscribers.
 func moveGroup(ctx context.Context, q *eventsdb.Queries, g *eventsdb.GroupsToChangeRow, to string) error {
-	err := movePeriods(ctx, q, g.Name, to)
-	if err != nil {
-		return err
-	}
-	switch {
-	case g.Name == "":
-		return nameGroup(ctx, q, g.Subscribers, to)
-	case to == "":
-		return q.UnnameGroup(ctx, g.Name)
-	}
-	return q.RenameGroup(ctx, eventsdb.RenameGroupParams{Name: g.Name, NewName: to})
-}
-
-// nameGroup turns the unnamed group into a named one. Dead letters that none of its subscribers
-// wants stay dead.
-func nameGroup(ctx context.Context, q *eventsdb.Queries, subscribers []string, name string) error {
-	err := q.NameGroup(ctx, name)
-	if err != nil {
-		return err
-	}
-	for _, subscriber := range subscribers {
-		// Make the subscriber skip the dead letters that remain in events.outbox. The cutoff
-		// time (Before) can stay unset: now that there is no unnamed group, the query skips
-		// dead letters of any age.
-		all := eventsdb.PassDeadLettersParams{Subscriber: subscriber, Patterns: []string{"%"}}
-		err := scans.Finish(ctx, q, batchSize, scans.PassDeadLetters(all))
-		if err != nil {
+	if g.Name == "" {
+		if err := (registration.Editor{Queries: q, PageSize: batchSize}).ConvertStopped(ctx); err != nil {
 			return err
 		}
 	}
-	return nil
+	if err := movePeriods(ctx, q, g.Name, to); err != nil {
+		return err
+	}
+	return q.RenameGroup(ctx, eventsdb.RenameGroupParams{Name: g.Name, NewName: to})
 }
 
 // lockStoppedGroup keeps the workers of g from starting until the transaction ends. It returns
@@ -239,10 +214,6 @@ func (l groupList) renamedSubscribers(newName string, g *eventsdb.GroupsToChange
 	for _, other := range l {
 		if other.Name == newName {
 			return nil, ErrGroupTaken
-		}
-		if newName == "" && other.Stamps && other.Name != g.Name {
-			return nil, fmt.Errorf("%s has an audit or OnPublished, which cannot work beside an unnamed group",
-				describeGroup(other.Name))
 		}
 	}
 

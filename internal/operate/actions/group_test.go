@@ -26,18 +26,12 @@ func TestRenameGroup(t *testing.T) {
 
 	rename("", "billing", "billing/crm", "billing/mail")
 	assertOwedRows(t, db, "2 billing/mail dead", "3 billing/mail later")
-	if n := fixture.QueryValue[int](t, db, "SELECT count(next_retry_at) FROM events.outbox"); n != 0 {
-		t.Errorf("%d events have kept the failure in their own row", n)
-	}
-	_, err := actions.RenameGroup(t.Context(), db.Pool, "search", "")
-	if err == nil || !strings.Contains(err.Error(), "audit") {
-		t.Errorf("beside a group that may have an audit: %v", err)
+	if n := fixture.QueryValue[int](t, db, "SELECT count(next_retry_at) FROM events.outbox"); n != 2 {
+		t.Errorf("%d events show a failure in their own row, want 2", n)
 	}
 	rename("billing", "shop", "shop/crm", "shop/mail")
-
-	db.Exec(t, "UPDATE events.outbox SET published_at = now() WHERE id > 1")
 	rename("shop", "", "crm", "mail")
-	assertOwedRows(t, db, "2 mail dead", "3 mail later", "4 crm", "4 mail")
+	assertOwedRows(t, db, "2 mail dead", "3 mail later")
 }
 
 func TestChangesOfGroupsAreRefused(t *testing.T) {

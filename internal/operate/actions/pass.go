@@ -58,8 +58,7 @@ func (o Order) pass(ctx context.Context, db transaction.DB, parts []states.Part,
 //
 // A running worker drops the event from its queue within about a second. A handler call that has
 // begun is not interrupted, and its aggregate waits until it returns or the worker restarts. Its
-// outcome leaves the dead letter in place. The exception is the unnamed group's only subscriber,
-// whose late success counts as the event's first delivery.
+// outcome leaves the dead letter in place.
 func PassUndelivered(ctx context.Context, db transaction.DB, parts []states.Part, o Order) (passed int, err error) {
 	defer errtext.Wrap(&err, "pass")
 	return o.pass(ctx, db, parts, true)
@@ -110,7 +109,7 @@ func lockToPass(ctx context.Context, q *eventsdb.Queries, p partBatch) error {
 	if err := q.TuneLookups(ctx); err != nil {
 		return err
 	}
-	if err := q.LockEventsToPass(ctx, p.Ids); err != nil {
+	if err := q.LockEvents(ctx, p.Ids); err != nil {
 		return err
 	}
 	if err := lockOnward(ctx, q, p); err != nil {
@@ -132,12 +131,12 @@ func lockOnward(ctx context.Context, q *eventsdb.Queries, p partBatch) error {
 // passWaiting stores a failure for each waiting delivery in p, where its worker would store it.
 func passWaiting(ctx context.Context, r *states.Roster, p partBatch, byID map[int64]*states.Derived) (passed []states.Part, err error) {
 	q := r.Queries
-	lone := r.LoneSubscriber()
+	lone := r.LoneRowReader()
 	var inRow []int64
 	var marked, unmarked []states.Part
 	for i, name := range p.Subscribers {
 		s := byID[p.Ids[i]]
-		// The lone subscriber's retries count too, because passing one event makes the next one due.
+		// The row reader's retries count too, because passing one event makes the next one due.
 		waits := func(l states.Delivery) bool {
 			return l.State == states.Waiting || l.State == states.Retrying && l.FromEventRow && name == lone
 		}

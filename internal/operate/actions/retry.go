@@ -81,8 +81,8 @@ func Retry(ctx context.Context, db transaction.DB, parts []states.Part, o Order)
 // retryResult is the result of retrying one batch.
 type retryResult struct {
 	parts     []states.Part // the retried deliveries, for the audit record
-	count     int           // like len(parts), but a failure in events.outbox counts only once
-	unclaimed int           // failures in events.outbox whose event type has no subscriber
+	count     int           // like len(parts), but an adopted dead letter counts only once
+	unclaimed int           // adopted dead letters whose event type has no subscriber
 	unserved  int64
 	owed      []eventsdb.RedriveOwedRow
 	overtaken []eventsdb.OvertakersRow
@@ -102,16 +102,14 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 		return r, err
 	}
 
+	r.count = len(failed)
+	if err := r.releaseAdopted(ctx, q, p, failed); err != nil {
+		return r, err
+	}
 	r.owed, err = q.RedriveOwed(ctx, p)
 	if err != nil {
 		return r, err
 	}
-	r.count = len(failed)
-	failed, r.parts, r.unclaimed, err = handOverFailures(ctx, q, failed)
-	if err != nil {
-		return r, err
-	}
-	r.count -= r.unclaimed
 	if err := q.RedriveBatch(ctx, failed); err != nil {
 		return r, err
 	}
@@ -181,11 +179,13 @@ func (r *Retried) add(batch retryResult) {
 	}
 }
 
-// lockFailed locks the events that are retrying or dead according to events.outbox, and returns
-// their ids. It considers only the parts in p that name no subscriber. If onlyDead is set, it
-// returns only the ids of dead letters.
+// lockFailed locks the events of p, and returns the ids of the row failures among the parts that
+// name no subscriber. If onlyDead is set, it returns only those of dead letters.
 func lockFailed(ctx context.Context, q *eventsdb.Queries, p partBatch, onlyDead bool) (ids []int64, err error) {
-	rows, err := q.LockFailed(ctx, wholeEventIDs(p))
+	if err := q.LockEvents(ctx, p.Ids); err != nil {
+		return nil, err
+	}
+	rows, err := q.RowFailuresAmong(ctx, wholeEventIDs(p))
 	for _, r := range rows {
 		if r.Dead || !onlyDead {
 			ids = append(ids, r.ID)

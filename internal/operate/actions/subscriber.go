@@ -98,10 +98,13 @@ func Forget(ctx context.Context, db transaction.DB, subscriber string) (err erro
 			return err
 		}
 		err = q.ForgetPeriods(ctx, subscriber)
-		if err != nil || g.Name != "" {
+		if err == nil && len(g.Subscribers) == 1 { // The unnamed group can run without subscribers.
+			err = q.ForgetGroup(ctx, g.Name)
+		}
+		if err != nil || !g.HasPoller || subscriber != groups.OwnPoller {
 			return err
 		}
-		return afterUnnamedForgotten(ctx, q, g.HasPoller && subscriber == groups.OwnPoller)
+		return q.KeepPollersEvents(ctx)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -84,7 +85,9 @@ func Outcomes(ctx context.Context, r *states.Roster, d *Event) ([]Outcome, error
 		registered[row.Name] = row
 	}
 
-	deadInRow := slices.ContainsFunc(d.Outstanding, func(l states.Delivery) bool { return l.FromEventRow && l.State == states.Dead })
+	deadInRow := slices.ContainsFunc(d.Outstanding, func(l states.Delivery) bool {
+		return (l.FromEventRow || l.Subscriber == groups.OwnPoller) && l.State == states.Dead
+	})
 	var all []Outcome
 	for _, m := range r.MembersWhere(func(m *states.Member) bool { return m.Name != "" }) {
 		current := registered[m.Name]
@@ -213,8 +216,6 @@ func (d *Event) outcomeOf(l states.Delivery) Outcome {
 	o := Outcome{Subscriber: l.Subscriber, Answer: Outstanding, Outstanding: &l}
 	if why := d.Stopped[l.Subscriber]; why != "" {
 		o.Reason = l.Subscriber + " " + why
-	} else if slices.Contains(d.KeptFor, l) {
-		o.Reason = l.Subscriber + " is missing"
 	}
 	if w := d.Withdrawals.Of(d.ID, l.Subscriber); w != nil && l.State != states.Dead {
 		o.Reason = strings.TrimSuffix(withdrawnBy(w)+"; "+o.Reason, "; ")

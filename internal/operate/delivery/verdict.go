@@ -140,10 +140,10 @@ func (b *verdictBuilder) applyRead(s subscription) {
 	case !s.Unpublished:
 		// The event was published too early for this subscription to read it.
 	case s.Unread && b.subscriber.Withheld:
-		// The event was a dead letter when the unnamed group was given a name. That rename marked
+		// The event was a dead letter when the subscriber stopped being a row reader. That marked
 		// it as processed, whether or not the subscriber had read it.
 		skipped := verdict{answer: NotSubscribed}
-		b.verdict = s.onRead.or(skipped, "the event was a dead letter when its group was named")
+		b.verdict = s.onRead.or(skipped, "the event was a dead letter when its progress was converted")
 	case s.Unread:
 		b.verdict = s.onRead
 	case s.MaybeUnread:
@@ -195,7 +195,7 @@ func (b *verdictBuilder) claimContested(s subscription) bool {
 
 // applyDeletion checks whether an apparent success during b.timeline[i] was really a deleted dead
 // letter. The two can look alike: if another group still needs the event, a trigger on
-// events.outbox cancels the DELETE and sets published_at, as a success in the unnamed group does.
+// events.outbox cancels the DELETE and sets published_at, as a row reader's success does.
 func (b *verdictBuilder) applyDeletion(i int) {
 	d := b.event
 	publishedHere := d.PublishedAt != nil && b.during(i, *d.PublishedAt) && b.timeline[i].GroupName == ""

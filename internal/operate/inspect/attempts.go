@@ -44,7 +44,8 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []states.Eve
 // setAttempts counts the attempts of one event. recorded has the counts of its history.
 func setAttempts(e *states.Event, recorded []eventsdb.CountAttemptsRow, schedules map[string]RetrySchedule) {
 	e.Attempts = 0
-	if e.RetryCount > 0 {
+	ofOwedRow := func(l states.Delivery) bool { return !l.FromEventRow && l.RetryCount > 0 }
+	if e.RetryCount > 0 && !slices.ContainsFunc(e.LackedBy, ofOwedRow) { // Otherwise the row is a mirror.
 		e.Attempts = schedules[""].attemptsFailed(e.State, e.RetryCount, mostRecorded(recorded, ""))
 	} else {
 		// A subscriber that is done with the event has only its history.

@@ -40,7 +40,7 @@ func TestAttemptsWhenTheHistoryDisagrees(t *testing.T) {
 				db.Exec(t, "UPDATE events.outbox_subscriber SET retry_schedule = jsonb_build_object('attempts', $1::int)", c.limit)
 				id := fixture.QueryValue[int64](t, db, "SELECT events.publish('order', gen_random_uuid(), 'Placed')")
 				failure := fmt.Sprintf("%d, 'no', %s", c.retryCount, c.next)
-				if subscriber == "mail" { // The unnamed group's lone subscriber uses the event's row.
+				if subscriber == "mail" { // It is a row reader.
 					db.Exec(t, "UPDATE events.outbox SET (retry_count, last_error, next_retry_at) = ("+failure+") WHERE id = $1", id)
 				} else {
 					fixture.AddOwedFailure(t, db, subscriber, id, failure)

@@ -32,8 +32,8 @@ type modelEvent struct {
 	onward    map[string]bool         // whether that owed row also covers later events
 }
 
-// modelSubscribers are two subscribers of the unnamed group, and one of a named group that wants
-// only the event type Paid.
+// modelSubscribers are two row readers, and a subscriber of a named group that wants only the event
+// type Paid.
 var modelSubscribers = []string{"crm", "mail", "ship/label"}
 
 // model is a simple in-memory version of the rules for event states. The tests compare the

@@ -39,9 +39,6 @@ type Detail struct {
 	Has []string `json:"has,omitempty"`
 	// Lacks names the subscribers that have yet to receive the event.
 	Lacks []string `json:"lacks,omitempty"`
-	// KeptFor names the subscribers that the unnamed group's workers no longer run, and that will
-	// receive the event if they return. They do not affect the event's state.
-	KeptFor []string `json:"kept_for,omitempty"`
 	// Stopped maps each subscriber in Lacks that currently receives no events to the reason: "is
 	// missing", "is paused" or "has no worker".
 	Stopped map[string]string `json:"stopped,omitempty"`
@@ -131,9 +128,6 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 		if l.Subscriber != "" {
 			d.Lacks = append(d.Lacks, l.Subscriber)
 		}
-	}
-	for _, l := range s.KeptFor {
-		d.KeptFor = append(d.KeptFor, l.Subscriber)
 	}
 
 	d.Stopped, err = stopReasons(ctx, r, s.Outstanding)

@@ -205,9 +205,9 @@ func (c *Counter) countOwed(ctx context.Context) error {
 	return err
 }
 
-// countFailedRows counts the failures stored in events.outbox. They belong to the unnamed group.
+// countFailedRows counts the failures stored in events.outbox. They belong to the row readers.
 func (c *Counter) countFailedRows(ctx context.Context) error {
-	if !c.selection.anyUnpublished {
+	if c.Mirrored || !c.selection.anyUnpublished {
 		return nil
 	}
 	dead, err := c.Queries.CountDeadRows(ctx, c.limit+1)

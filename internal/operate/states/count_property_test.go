@@ -26,11 +26,6 @@ func TestCountsEqualDerivedStates(t *testing.T) {
 			tx := given.insert(t, db.Pool)
 			r := readRoster(t, tx)
 			r = oneOf(random, r, r, r.ForGroup(""), r.ForGroup("shop"))
-			if seed%4 == 0 { // as admin.CountBacklog does
-				for _, m := range r.MembersWhere((*Member).IsFormer) {
-					m.Registered = false
-				}
-			}
 			limit := oneOf[int64](random, 2, 5, Limit, Limit)
 			if strings.Count(string(given), "since=") > 1 {
 				limit = Limit // Where a shared backfill stops is not specified. TestCountEvents has examples.
@@ -115,7 +110,7 @@ func (c *reference) compare(t *testing.T, got *Counter) {
 func (c *reference) aggregatesOf(counts *Counts) int64 {
 	waiting := make(map[aggregate.Ref]bool)
 	for _, e := range c.events {
-		for _, l := range slices.Concat(e.Outstanding, e.KeptFor) {
+		for _, l := range e.Outstanding {
 			wholeEvent := l.Subscriber == "" && l.FromEventRow
 			if c.PerSubscriber[l.Subscriber] == counts && l.State != Dead && !wholeEvent {
 				waiting[e.aggregateRef()] = true

@@ -132,9 +132,8 @@ func (c *Counter) withinLimit(
 			continue
 		}
 		c.selection.lagging = append(c.selection.lagging, p)
-		for i, counts := range c.countsFor(p.Member) {
-			// A subscriber that has left the unnamed group affects only its own counts, at index 0.
-			counts.Capped = counts.Capped || i == 0 || !p.IsFormer()
+		for _, counts := range c.countsFor(p.Member) {
+			counts.Capped = true
 		}
 	}
 	return remaining, err

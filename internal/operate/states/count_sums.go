@@ -111,6 +111,7 @@ func (c *Counter) readSums(ctx context.Context) ([]sum, error) {
 		UnpublishedIds: multirange(c.selection.unpublished),
 		LiveIds:        multirange(c.selection.live),
 		CountsRows:     !c.namedGroupOnly,
+		Mirrored:       c.Mirrored,
 		RowInRetry:     c.hasRowInRetry,
 		AnyOwed:        len(owing) > 0 || c.Total.Dead > 0,
 		Members:        namesOf(c.Members),
@@ -119,7 +120,6 @@ func (c *Counter) readSums(ctx context.Context) ([]sum, error) {
 		Replaying:      namesOf(c.MembersWhere(func(m *Member) bool { return m.Onward })),
 		Whole:          "1" + strings.Repeat("0", len(c.Members)),
 		Nobody:         strings.Repeat("0", 1+len(c.Members)),
-		Former:         c.mask((*Member).IsFormer),
 		UsesRow:        c.mask((*Member).usesEventRow),
 	}
 	if c.purpose == ForMetrics {

@@ -47,11 +47,11 @@ func TestCounts(t *testing.T) {
 	}{
 		{"a pending event counts once", "crm; mail; 1", "1 undelivered, 1 pending", true},
 		{"an event counts in its worst state", "crm; mail; 1 crm:retrying; 2", "2 undelivered, 1 held, 1 retrying", true},
-		{"each owed failure counts", "crm; mail; 1 crm:retrying mail:due", "1 undelivered, 2 retrying, 1 due", false},
+		{"each owed failure counts", "crm; mail; 1 crm:retrying mail:due", "1 undelivered, 2 retrying, 1 due", true},
 		{"a failure in the row counts once", "ads; crm; mail; 1 due crm:retrying", "1 undelivered, 2 retrying, 1 due", true},
 		{"a dead letter is not part of the backlog", "mail; 1 dead; 2 mail:dead", "2 dead", false},
 		{"an event that is dead for some is undelivered to the others", "crm; mail; 1 mail:dead", "1 undelivered, 1 dead", true},
-		{"published_at waits for no replay", "mail; 1 mail:replayed; 2 mail:marked", "2 undelivered, 2 pending", false},
+		{"published_at waits for no replay", "mail; 1 published mail:replayed", "1 undelivered, 1 pending", false},
 		{"published_at can be set before a named group delivers", "shop/mail; 1 published", "1 undelivered, 1 pending", false},
 		{"one unpublished event is enough to block", "shop/mail; 1; 2 published", "2 undelivered, 2 pending", true},
 	} {
@@ -196,7 +196,7 @@ func TestCountEvents(t *testing.T) {
 			counts{"ads": "", "crm": "1 dead", "mail": "2 dead", "unnamed group": "2 dead", "total": "2 dead"},
 		},
 		{"a dead letter in the row is pending for a named group", "shop/mail; 1 dead", counts{"shop/mail": onePending}},
-		{"a dead letter in the row is kept for a former subscriber", "old missing; 1 dead", counts{"old": onePending}},
+		{"a dead letter in the row is pending for a missing subscriber", "old missing; 1 dead", counts{"old": onePending}},
 		{
 			"a retry of an event without a subscriber counts under the empty name",
 			"1 published :due",
@@ -235,9 +235,9 @@ func TestCountEvents(t *testing.T) {
 			counts{"shop/crm": manyPending},
 		},
 		{
-			"a former subscriber's backlog is only its own",
+			"a missing subscriber's backlog counts for its group",
 			"old missing since=-1h; 1..9 published",
-			counts{"old": manyPending, "unnamed group": "", "total": ""},
+			counts{"old": manyPending, "unnamed group": manyPending, "total": manyPending},
 		},
 		{
 			"too many owed dead letters",
@@ -249,11 +249,6 @@ func TestCountEvents(t *testing.T) {
 			"a lower bound stays one when the next subscriber is counted",
 			"crm; mail; 1..3 published crm:retrying; 4 published mail:resent",
 			counts{"total": "4+ undelivered, 1 pending, 3+ retrying"},
-		},
-		{
-			"a lower bound stays one when a former subscriber is counted",
-			"crm since=-1h; old missing since=-1h; 1..9 published",
-			counts{"total": manyPending},
 		},
 		{"too many resends", "shop/mail; 1..3 published shop/mail:resent", counts{"total": manyPending}},
 		{"too long a replay", "mail; 1 published mail:replayed; 2..9 published", counts{"mail": manyPending}},
@@ -299,7 +294,7 @@ func TestCountEvents(t *testing.T) {
 	})
 
 	t.Run("each event is counted once", func(t *testing.T) {
-		r := outbox("crm since=-1h unread={[4,)}; mail; 1 dead; 2 retrying; 3 dead; 4 of=order/2; 5").load(t, db.Pool)
+		r := outbox("mail; crm since=-1h unread={[4,)}; 1 dead; 2 retrying; 3 dead; 4 of=order/2; 5").load(t, db.Pool)
 		c, err := r.CountEvents(t.Context(), now, Limit, ForMetrics)
 		noError(t, "count", err)
 		counts{"total": "3 undelivered, 2 pending, 1 retrying, 2 dead"}.check(t, c)

@@ -116,8 +116,8 @@ func (l Delivery) Standing() State {
 type Part struct {
 	// Event is the id of the event.
 	Event int64
-	// Subscriber is the name of the subscriber. It is empty if the part stands for the whole event,
-	// or if the event's type has no subscriber.
+	// Subscriber is the name of the subscriber. It is empty if the event's type has no subscriber,
+	// or if only the event's own row has the failure, as under your own poller.
 	Subscriber string
 }
 

@@ -2,10 +2,10 @@
 //
 // The state of an event is derived from three tables. Start reading at [Derived].
 //
-//   - events.outbox holds the events. Its retry columns apply only to the unnamed group.
+//   - events.outbox holds the events. Its retry columns mirror the owed rows, unless they hold the
+//     failures of row readers: see db/schema/07_retry_columns.sql.
 //   - events.outbox_mark holds marks: one bit per subscriber and event. It is set once the
-//     subscriber has handled, skipped or failed the event. If the unnamed group has only one
-//     subscriber, that subscriber uses the columns of events.outbox instead.
+//     subscriber has handled, skipped or failed the event.
 //   - events.outbox_owed holds owed rows: the retries, dead letters and replays of individual
 //     subscribers. An onward row is an owed row that also covers the aggregate's later events.
 //
@@ -99,9 +99,6 @@ type Derived struct {
 	// Outstanding holds the deliveries that have not succeeded yet, sorted by subscriber. An entry
 	// with FromEventRow and an empty Subscriber stands for the event as a whole.
 	Outstanding []Delivery
-	// KeptFor holds the deliveries to subscribers that have left the unnamed group, and that will
-	// receive the event if they return. These deliveries do not affect the event's state.
-	KeptFor []Delivery
 	// DoneBy names the subscribers of the event's type that have no outstanding delivery.
 	DoneBy []string
 	// UnmarkedBy names the subscribers that have yet to mark the event, whether or not they want
@@ -278,7 +275,11 @@ func (r *Roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 		s.LastError = *row.LastError
 	}
 
-	fromRow := s.rowDelivery(row.NextRetryAt, inputs)
+	rowFailure := row.NextRetryAt
+	if r.Mirrored {
+		rowFailure = pgtype.Timestamptz{}
+	}
+	fromRow := s.rowDelivery(rowFailure, inputs)
 	for _, m := range r.Members {
 		s.addSubscriber(m, row.PublishedAt, fromRow, inputs)
 	}
@@ -287,7 +288,7 @@ func (r *Roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 	// for it, or its row holds a failure that no subscriber's entry shows. Neither applies if r is
 	// restricted to a named group, because named groups ignore the retry columns of events.outbox.
 	if !row.PublishedAt.Valid && !r.namedGroupOnly {
-		s.NextRetryAt = fromRow.NextRetryAt
+		s.NextRetryAt = pgvalue.FiniteOrNil(row.NextRetryAt)
 		rowListed := slices.ContainsFunc(s.Outstanding, func(l Delivery) bool { return l.FromEventRow })
 		hasUnlistedFailure := fromRow.State != Waiting && !rowListed
 		if len(s.Outstanding) == 0 || hasUnlistedFailure {
@@ -347,9 +348,6 @@ func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromR
 	switch {
 	case isOwed:
 		l = owedDelivery(owedRow)
-	case unprocessed && m.IsFormer():
-		s.KeptFor = append(s.KeptFor, Delivery{Subscriber: m.Name, State: Waiting})
-		return
 	case unprocessed:
 		rowApplies := m.usesEventRow() && !published
 		rowFailed := fromRow.State != Waiting
@@ -360,7 +358,7 @@ func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromR
 	case coveredByReplay:
 		l.fromOwedRow = true
 	default:
-		if wants && !m.IsFormer() {
+		if wants {
 			s.DoneBy = append(s.DoneBy, m.Name)
 		}
 		return
@@ -403,7 +401,7 @@ func (s *Derived) OutstandingFor(subscriber string) []Delivery {
 	if subscriber == "" {
 		return slices.Clone(s.Outstanding)
 	}
-	return slices.DeleteFunc(slices.Concat(s.Outstanding, s.KeptFor), func(l Delivery) bool {
+	return slices.DeleteFunc(slices.Clone(s.Outstanding), func(l Delivery) bool {
 		return l.Subscriber != subscriber
 	})
 }

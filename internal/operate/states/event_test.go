@@ -37,7 +37,7 @@ var stateExamples = []struct {
 	},
 	{"a mark applies to one id", "shop/mail; 1 shop/mail:marked; 1025", "pending for all: shop/mail waiting"},
 	{
-		"published_at ends only the unnamed group's delivery",
+		"published_at ends only a row reader's delivery",
 		"mail; shop/mail; 1 published", "waiting: shop/mail waiting, mail done",
 	},
 	{
@@ -107,12 +107,16 @@ var stateExamples = []struct {
 
 	// The retry columns of events.outbox.
 	{
-		"a failure in the row applies to the whole unnamed group",
+		"a failure in the row applies to all row readers",
 		"crm; mail; 1 retrying", "retrying for all: crm retrying in the row, mail retrying in the row",
 	},
-	{"a named group ignores a failure in the row", "shop/mail; 1 dead", "dead: (event) dead in the row, shop/mail waiting"},
+	{"a named group ignores a failure in the row", "mail; shop/mail; 1 dead", "dead: mail dead in the row, shop/mail waiting"},
 	{
-		"a retry in the row holds only the unnamed group",
+		"an ordinary unnamed subscriber ignores a failure in the row",
+		"crm since=-1h; mail; 1 dead", "dead: crm waiting, mail dead in the row",
+	},
+	{
+		"a retry in the row holds only row readers",
 		"mail; shop/mail; 1 retrying; 2", "held, blocked by 1: mail held behind 1 in the row, shop/mail waiting",
 	},
 	{
@@ -133,12 +137,12 @@ var stateExamples = []struct {
 		"shop/mail missing; 1 published", "waiting: shop/mail waiting",
 	},
 	{
-		"an event is only kept for a subscriber that has left the unnamed group",
-		"mail; old missing since=-1h; 1 published", "published: old kept, mail done",
+		"an event waits for a missing subscriber of the unnamed group",
+		"mail; old missing since=-1h; 1 published", "waiting: old waiting, mail done",
 	},
 	{
-		"nothing is kept that a former subscriber has handled or does not want",
-		"ads missing since=-1h wants=Paid; old missing since=-1h; 1 published old:marked", "published",
+		"nothing waits that a missing subscriber has handled or does not want",
+		"ads missing since=-1h wants=Paid; old missing since=-1h; 1 published old:marked", "published: old done",
 	},
 }
 
@@ -154,9 +158,6 @@ func describe(s *Derived) string {
 		summary += " for all"
 	}
 	parts := describeDeliveries(s.Outstanding)
-	for _, d := range s.KeptFor {
-		parts = append(parts, d.Subscriber+" kept")
-	}
 	for _, name := range s.DoneBy {
 		parts = append(parts, name+" done")
 	}
@@ -198,7 +199,7 @@ func TestUnmarkedBy(t *testing.T) {
 		want  string
 	}{
 		{"a subscriber must also mark the types that it skips", "shop/crm wants=Paid; shop/mail; 1 shop/mail:marked", "shop/crm"},
-		{"only named groups must mark a published event", "mail; shop/mail; 1 published", "shop/mail"},
+		{"a row reader need not mark a published event", "mail; shop/mail; 1 published", "shop/mail"},
 		{"an unregistered name marks nothing", "1 old:dead; 2", ""},
 	} {
 		if got := strings.Join(tc.given.deriveLast().UnmarkedBy, " "); got != tc.want {
@@ -235,6 +236,16 @@ func TestForEachState(t *testing.T) {
 			}
 		})
 	}
+
+	t.Run("the first subscriber's registration adopts a dead letter", func(t *testing.T) {
+		const want = "dead: own-poller dead, shop/mail waiting"
+		var got string
+		r := outbox("shop/mail; 1 dead").load(t, db.Pool)
+		noError(t, "read the state", r.ForEachState(t.Context(), []int64{1}, false, func(s *Derived) { got = describe(s) }))
+		if got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
 
 	t.Run("visits existing events once and in order, with payloads on request", func(t *testing.T) {
 		r := outbox("1..3").load(t, db.Pool)

@@ -40,11 +40,10 @@ func TestFilter(t *testing.T) {
 		{"a subscriber selects only its undelivered events", failed, Filter{State: All, Subscriber: "ads"}, ""},
 		{"an error selects deliveries, ignoring case", failed, Filter{State: All, ErrorContains: "rEFUS"}, "dead: mail dead"},
 		{"state and error must match in one delivery", failed, Filter{State: Dead, ErrorContains: "Timeout"}, ""},
-		{"a kept event counts as delivered", "old missing since=-1h; 1 published", Filter{State: Unpublished}, ""},
 		{
-			"a kept event is found by its subscriber",
+			"an event that waits for a missing subscriber is undelivered",
 			"old missing since=-1h; 1 published",
-			Filter{State: Unpublished, Subscriber: "old"},
+			Filter{State: Unpublished},
 			"waiting: old waiting",
 		},
 	} {

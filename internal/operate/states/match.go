@@ -197,6 +197,8 @@ func (r *Roster) Sources(ctx context.Context, f Filter) ([]Source, error) {
 		return []Source{r.RowSource(f, All)}, nil
 	case f.State == All && f.Subscriber == "":
 		return []Source{r.owedSource(f), r.RowSource(f, All)}, nil
+	case r.Mirrored && (f.State == Dead || f.State == Retrying):
+		return []Source{r.owedSource(f)}, nil
 	case f.State == Dead:
 		return []Source{r.owedSource(f), r.RowSource(f, Dead)}, nil
 	case f.State == Retrying:
@@ -229,7 +231,6 @@ func (r *Roster) Sources(ctx context.Context, f Filter) ([]Source, error) {
 	}
 	if f.Subscriber == "" {
 		sources = append(sources, r.RowSource(f, Unpublished))
-		members = slices.DeleteFunc(members, (*Member).IsFormer)
 	} else if slices.ContainsFunc(members, (*Member).usesEventRow) {
 		retrying, err := r.Queries.RowsInRetry(ctx, Limit)
 		if err != nil {
@@ -301,9 +302,13 @@ func (r *Roster) ScanParts(ctx context.Context, f Filter, p Page, scanLimit int6
 // rows in events.outbox_owed are enough. That avoids the slowest queries, which read each
 // subscriber's progress and the aggregate's earlier events.
 func (r *Roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([]Event, error) {
-	failedRows, err := r.Queries.FailedRowsAmong(ctx, ids)
+	rows, err := r.Queries.RowFailuresAmong(ctx, ids)
 	if err != nil {
 		return nil, err
+	}
+	var failedRows []int64
+	for _, row := range rows {
+		failedRows = append(failedRows, row.ID)
 	}
 	found, err := r.matchingStored(ctx, f, failedRows)
 	if err != nil {

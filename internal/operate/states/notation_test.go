@@ -21,7 +21,7 @@ import (
 // which are listed in ascending order.
 //
 // A subscriber begins with its name: "shop/mail" is in the group shop, and "mail" is in the unnamed
-// group. These words can follow:
+// group, where it is a row reader unless it has a `since`. These words can follow:
 //
 //	wants=Paid       It subscribes only to this type, instead of all types.
 //	served           A running worker serves it.

@@ -67,7 +67,7 @@ func (c *Counts) add(s *Derived, deliveries []Delivery, now time.Time) {
 	}
 
 	c.Undelivered++
-	c.BlocksPublishedAt = c.BlocksPublishedAt || anyNotOwed && s.PublishedAt == nil
+	c.BlocksPublishedAt = c.BlocksPublishedAt || s.PublishedAt == nil
 	c.Oldest.KeepEarlier(s.ID, s.OccurredAt)
 	switch worst {
 	case Waiting:
@@ -108,9 +108,6 @@ func (c *reference) add(s *Derived) {
 	}
 	for group, deliveries := range byGroup {
 		c.PerGroup[group].add(s, deliveries, c.now)
-	}
-	for i, l := range s.KeptFor {
-		c.PerSubscriber[l.Subscriber].add(s, s.KeptFor[i:i+1], c.now)
 	}
 
 	c.events = append(c.events, s)
@@ -206,9 +203,8 @@ func (c *reference) countScan(ctx context.Context, scan markScan) (err error) {
 // unmarked event of any type. It is used to measure m's lag if m subscribes to none of its unmarked
 // events up to the id reached.
 func (c *reference) capSubscriber(m *Member, first EventTime, reached int64) {
-	for i, counts := range c.countsFor(m) {
-		// A subscriber that has left the unnamed group affects only its own counts, at index 0.
-		counts.Capped = counts.Capped || i == 0 || !m.IsFormer()
+	for _, counts := range c.countsFor(m) {
+		counts.Capped = true
 	}
 	c.lagging = append(c.lagging, scanProgress{Member: m, first: first, reached: reached})
 }
@@ -266,9 +262,9 @@ func (c *reference) countOwed(ctx context.Context) error {
 	return nil
 }
 
-// countFailedRows counts the failures stored in events.outbox. They belong to the unnamed group.
+// countFailedRows counts the failures stored in events.outbox. They belong to the row readers.
 func (c *reference) countFailedRows(ctx context.Context) error {
-	if c.namedGroupOnly {
+	if c.namedGroupOnly || c.Mirrored {
 		return nil
 	}
 	dead, err := c.Queries.CountDeadRows(ctx, c.limit+1)

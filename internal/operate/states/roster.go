@@ -20,10 +20,12 @@ type Roster struct {
 	Queries *eventsdb.Queries
 	Log     *reasons.Log
 	Members []*Member // sorted by name
-	// hasRowInRetry is true if some event is retrying according to the retry columns of
-	// events.outbox. Only the unnamed group uses those columns.
+	// Mirrored is true if the retry columns of events.outbox only mirror the owed rows. Otherwise
+	// they hold the failures of the row readers: see db/schema/07_retry_columns.sql.
+	Mirrored bool
+	// hasRowInRetry is true if some event has a row failure that is not a dead letter.
 	hasRowInRetry bool
-	// namedGroupOnly is true if the roster is restricted to one named group.
+	// namedGroupOnly is true if the roster is restricted to one group without row readers.
 	namedGroupOnly bool
 }
 
@@ -60,10 +62,6 @@ func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
 	if err := q.TuneLookups(ctx); err != nil {
 		return nil, err
 	}
-	inRetry, err := q.RowsInRetry(ctx, 1)
-	if err != nil {
-		return nil, err
-	}
 	rows, err := q.KnownSubscribers(ctx, int64(pgnames.SubscriberLock))
 	if err != nil {
 		return nil, fmt.Errorf("read the subscribers: %w", err)
@@ -75,7 +73,7 @@ func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
 		groupRunning[row.GroupName] = groupRunning[row.GroupName] || row.Served
 	}
 
-	r := &Roster{Queries: q, Log: reasons.NewLog(q), hasRowInRetry: len(inRetry) > 0}
+	r := &Roster{Queries: q, Log: reasons.NewLog(q)}
 	for _, row := range rows {
 		groupHasStartedWithout := !row.Served && (row.MissingSince.Valid || groupRunning[row.GroupName])
 		r.Members = append(r.Members, &Member{
@@ -83,7 +81,14 @@ func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
 			Missing:             row.Registered && groupHasStartedWithout,
 		})
 	}
-	return r, nil
+	registered := r.MembersWhere(func(m *Member) bool { return m.Registered })
+	r.Mirrored = len(registered) > 0 && !slices.ContainsFunc(registered, (*Member).IsRowReader) // rule:mirror
+	if r.Mirrored {
+		return r, nil
+	}
+	inRetry, err := q.RowsInRetry(ctx, 1)
+	r.hasRowInRetry = len(inRetry) > 0
+	return r, err
 }
 
 // Member returns the subscriber with the given name. It panics if there is none.
@@ -111,8 +116,9 @@ func (r *Roster) ForGroup(group string) *Roster {
 		Queries:        r.Queries,
 		Log:            r.Log,
 		Members:        r.MembersWhere(func(m *Member) bool { return m.GroupName == group || m.Name == "" }),
+		Mirrored:       r.Mirrored,
 		hasRowInRetry:  r.hasRowInRetry && group == "",
-		namedGroupOnly: group != "",
+		namedGroupOnly: group != "" || r.Mirrored,
 	}
 }
 
@@ -125,29 +131,27 @@ func (r *Roster) ForSubscriber(name string) *Roster {
 	return &one
 }
 
-// LoneSubscriber returns the name of the unnamed group's only subscriber, whose failures are stored
-// directly in events.outbox. It returns "" if that group has no subscriber or several. Missing
-// subscribers do not count.
-func (r *Roster) LoneSubscriber() string {
+// LoneRowReader returns the name of the only row reader that is not missing, or else "".
+func (r *Roster) LoneRowReader() string {
 	if present := r.MembersWhere((*Member).usesEventRow); len(present) == 1 {
 		return present[0].Name
 	}
 	return ""
 }
 
-// IsOnlySubscriber reports whether name is the only subscriber of the whole outbox: it is the
-// result of [Roster.LoneSubscriber], and there is no named group.
+// IsOnlySubscriber reports whether name is in the unnamed group, and the outbox's only subscriber.
 func (r *Roster) IsOnlySubscriber(name string) bool {
-	inNamedGroup := func(m *Member) bool { return m.GroupName != "" }
-	return name != "" && name == r.LoneSubscriber() && !slices.ContainsFunc(r.Members, inNamedGroup)
+	all := r.MembersWhere(func(m *Member) bool { return m.Registered })
+	return len(all) == 1 && all[0].Name == name && all[0].GroupName == ""
+}
+
+// IsRowReader reports whether the subscriber's only progress is the event's own row.
+func (m *Member) IsRowReader() bool {
+	return m.Registered && m.Since.InfinityModifier == pgtype.Infinity
 }
 
 // usesEventRow reports whether the retry columns of events.outbox apply to the subscriber.
-func (m *Member) usesEventRow() bool { return m.Registered && m.GroupName == "" && !m.Missing }
-
-// IsFormer reports whether the subscriber is missing from the unnamed group. The archive waits for
-// such a subscriber, but published_at does not.
-func (m *Member) IsFormer() bool { return m.GroupName == "" && m.Missing }
+func (m *Member) usesEventRow() bool { return m.IsRowReader() && !m.Missing }
 
 // needsMark reports whether an event stays outstanding until the subscriber sets its bit in
 // events.outbox_mark. That applies to unpublished events, and to those published at or after

@@ -7,7 +7,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
-func TestLoneSubscriber(t *testing.T) {
+func TestLoneRowReader(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		rule       string
@@ -15,14 +15,16 @@ func TestLoneSubscriber(t *testing.T) {
 		lone, only string
 	}{
 		{"an empty outbox has no subscriber", "", "", ""},
-		{"the unnamed group has one subscriber", "mail", "mail", "mail"},
+		{"there is one row reader", "mail", "mail", "mail"},
+		{"an ordinary subscriber is no row reader", "mail since=-1h", "", "mail"},
 		{"neither of two subscribers is alone", "crm; mail", "", ""},
-		{"missing and unregistered subscribers do not count", "crm missing; mail; 1 old:dead", "mail", "mail"},
+		{"an unregistered name does not count", "mail; 1 old:dead", "mail", "mail"},
+		{"a missing subscriber shares the outbox, but not the event's row", "crm missing; mail", "mail", ""},
 		{"a named group shares the outbox, but not the event's row", "mail; shop/crm", "mail", ""},
 	} {
 		r := tc.given.roster()
-		if got := r.LoneSubscriber(); got != tc.lone {
-			t.Errorf("LoneSubscriber() = %q, want %q: %s", got, tc.lone, tc.rule)
+		if got := r.LoneRowReader(); got != tc.lone {
+			t.Errorf("LoneRowReader() = %q, want %q: %s", got, tc.lone, tc.rule)
 		}
 		for _, name := range []string{"", "crm", "mail"} {
 			want := tc.only != "" && name == tc.only

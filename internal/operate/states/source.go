@@ -176,8 +176,8 @@ func (r *Roster) planMarkScans(ctx context.Context, members []*Member) (scans []
 	anyState := markScan{state: All, firstID: math.MinInt64}
 	for _, m := range members {
 		needsWholeHistory := m.Since.InfinityModifier == pgtype.NegativeInfinity
-		// The checkpoints of the unnamed group ignore published events.
-		checkpointCoversPublished := m.GroupName != "" && m.checkpoint != nil
+		// The checkpoints of row readers ignore published events.
+		checkpointCoversPublished := !m.IsRowReader() && m.checkpoint != nil
 		switch {
 		case !m.Registered:
 		case needsWholeHistory, checkpointCoversPublished:
@@ -204,8 +204,7 @@ func (r *Roster) planMarkScans(ctx context.Context, members []*Member) (scans []
 func (r *Roster) addBackfill(scans []markScan, m *Member, firstID int64) []markScan {
 	for i, scan := range scans {
 		other := r.Member(scan.subscribers[0])
-		sameRanges := slices.Equal(other.checkpoint, m.checkpoint) && other.IsFormer() == m.IsFormer()
-		if sameRanges && scan.firstID == firstID {
+		if slices.Equal(other.checkpoint, m.checkpoint) && scan.firstID == firstID {
 			scans[i].subscribers = append(scan.subscribers, m.Name)
 			return scans
 		}
@@ -368,7 +367,7 @@ func (r *Roster) checkpointRanges(scan markScan, descending bool) []Span {
 	var all []Span
 	for _, name := range scan.subscribers {
 		m := r.Member(name)
-		if m.checkpoint == nil || m.IsFormer() {
+		if m.checkpoint == nil {
 			return []Span{allIDs}
 		}
 		all = append(all, m.checkpoint...)

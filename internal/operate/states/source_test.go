@@ -94,9 +94,9 @@ func TestSources(t *testing.T) {
 			Filter{State: All, Subscriber: "mail"},
 			[]int64{2},
 		},
-		{"the unnamed group skips published events", "mail; 1; 2 published; 3", forMail, []int64{1, 3}},
+		{"a row reader skips published events", "mail; 1; 2 published; 3", forMail, []int64{1, 3}},
 		{"an unregistered name has only its owed rows", "1 mail:dead; 2", forMail, []int64{1}},
-		{"kept events are skipped unless their subscriber is named", "mail missing since=-1h; 1 published", undelivered, nil},
+		{"the events of a missing subscriber are found", "mail missing since=-1h; 1 published", undelivered, []int64{1}},
 		{
 			"marks are read across large gaps in the ids",
 			"mail; 1; 524287 mail:marked; 524288..524290; 9000000000", forMail,
@@ -119,7 +119,7 @@ func TestSources(t *testing.T) {
 			"shop/crm unread={[2,)}; shop/mail; 1..2 published", undelivered,
 			[]int64{1, 2},
 		},
-		{"a former subscriber's checkpoint is ignored", "mail missing unread={[2,)}; 1..2", forMail, []int64{1, 2}},
+		{"a missing subscriber's checkpoint applies", "mail missing since=-1h unread={[2,)}; 1..2", forMail, []int64{2}},
 		{
 			"failures in the row are found outside the checkpoint",
 			"mail unread={[4,)}; 1 dead; 2 due; 3..4", forMail,
@@ -129,16 +129,16 @@ func TestSources(t *testing.T) {
 		// Backfills.
 		{
 			"a backfill begins a margin before its time, and includes all unpublished events",
-			"mail since=-1h unread={[1,)}; 1; 2 published=-2h; 50000 published=-2h; 50001 published; 90000 published", forMail,
+			"mail since=-1h; 1; 2 published=-2h; 50000 published=-2h; 50001 published; 90000 published", forMail,
 			[]int64{1, 50000, 50001, 90000},
 		},
 		{
-			"without a checkpoint, a named group's backfill skips old events too",
+			"without a checkpoint, a backfill skips old events too",
 			"shop/mail since=-1h; 1 published=-2h; 50000 published=-2h", undelivered,
 			[]int64{50000},
 		},
 		{
-			"a named group's backfill relies on its checkpoint instead",
+			"a backfill relies on its checkpoint instead",
 			"shop/mail since=-1h unread={[2,)}; 1..2 published; 50000 published=-2h", undelivered,
 			[]int64{2, 50000},
 		},

@@ -16,7 +16,7 @@ func (r *Roster) ScanUndelivered(ctx context.Context, f Filter, p Page, scanLimi
 }
 
 // undeliveredSources also finds the events that a list counts as published, although they wait for
-// a subscriber's return or for another version.
+// another version.
 func (r *Roster) undeliveredSources(ctx context.Context, f Filter) ([]Source, error) {
 	if f.State == InReplay {
 		return r.Sources(ctx, f)
@@ -25,13 +25,6 @@ func (r *Roster) undeliveredSources(ctx context.Context, f Filter) ([]Source, er
 	sources, err := r.Sources(ctx, f)
 	if err != nil {
 		return nil, err
-	}
-	scans, err := r.planMarkScans(ctx, r.MembersWhere(func(m *Member) bool { return f.Subscriber == "" && m.IsFormer() }))
-	if err != nil {
-		return nil, err
-	}
-	for _, scan := range scans {
-		sources = append(sources, r.unmarkedSource(f, scan))
 	}
 
 	groups, err := r.Queries.GroupsWithPeriods(ctx)
@@ -68,7 +61,7 @@ func (r *Roster) MatchingUndelivered(ctx context.Context, f Filter, ids []int64)
 	if err != nil {
 		return nil, err
 	}
-	lone := r.LoneSubscriber()
+	lone := r.LoneRowReader()
 	for _, s := range all {
 		e := Event{ID: s.ID}
 		for _, l := range s.LackedBy {
@@ -140,7 +133,7 @@ func (r *Roster) Stoppable(ctx context.Context, ids []int64) (all []*Derived, er
 
 // listStoppable sets LackedBy. awaitedBy names the subscribers for which the event is in a period.
 func (s *Derived) listStoppable(awaitedBy []string) {
-	s.LackedBy = slices.Concat(s.Outstanding, s.KeptFor)
+	s.LackedBy = slices.Clone(s.Outstanding)
 	for _, name := range awaitedBy {
 		if len(s.OutstandingFor(name)) == 0 {
 			s.LackedBy = append(s.LackedBy, Delivery{Subscriber: name, State: Waiting, Idle: true})

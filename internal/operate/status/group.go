@@ -38,7 +38,7 @@ type Group struct {
 	lockHolders []Session    // the sessions that hold its locks, but are not workers
 	lastRun     presence.Run // the group's last drain, or the zero value
 
-	gatesPublishedAt bool // events stay unpublished until this group has read them
+	gatesPublishedAt bool // events stay unpublished until this group has finished with them
 	hasUnpublished   bool // an unpublished event is waiting for this group
 	hasHook          bool // the group's workers use Audit or OnPublished
 	writesBlocked    bool // the database keeps all workers from recording deliveries
@@ -56,15 +56,16 @@ func ReadGroups(ctx context.Context, r *states.Roster, now time.Time) ([]Group, 
 		list = list[1:]
 	}
 
-	// The unnamed group sets published_at if it has subscribers. Otherwise the group that uses
+	// A row reader, which is in the unnamed group, sets published_at. Otherwise the group that uses
 	// Audit or OnPublished sets it. If there is no such group either, all groups do.
+	hasRowReader := slices.ContainsFunc(r.Members, (*states.Member).IsRowReader)
 	anyHook := slices.ContainsFunc(list, func(g Group) bool { return g.hasHook })
 	for i := range list {
 		g := &list[i]
-		g.OwnPoller = g.Name == "" && len(g.Owners) == 0 && r.LoneSubscriber() == groups.OwnPoller && r.Member(groups.OwnPoller).OwnPoller
+		g.OwnPoller = g.Name == "" && len(g.Owners) == 0 && r.LoneRowReader() == groups.OwnPoller && r.Member(groups.OwnPoller).OwnPoller
 		g.BetweenRuns = len(g.Owners) == 0 && g.BlockedBy == nil && now.Before(g.lastRun.NextBy)
-		g.gatesPublishedAt = g.Name == "" || !hasUnnamed
-		g.Stamps = g.Name == "" || !hasUnnamed && g.hasHook == anyHook
+		g.gatesPublishedAt = g.Name == "" || !hasRowReader
+		g.Stamps = hasRowReader && g.Name == "" || !hasRowReader && g.hasHook == anyHook
 	}
 	return list, all, nil
 }
@@ -127,8 +128,7 @@ func (g *Group) hasUnservedPartitions() bool {
 const rebalanceGrace = 3 * time.Second
 
 // HoldsBack returns what this group is delaying: "published_at" (marking events as published) and
-// "archive" (deleting them), only "archive", or neither. A failed or resent event delays only the
-// archive.
+// "archive" (deleting them), only "archive", or neither. A replay delays only the archive.
 func (g *Group) HoldsBack() []string {
 	down := g.isDown()
 	switch {
@@ -141,9 +141,4 @@ func (g *Group) HoldsBack() []string {
 }
 
 // displayName returns the group's name for use in a sentence.
-func (g *Group) displayName() string {
-	if g.Name == "" {
-		return "the unnamed group"
-	}
-	return "group " + g.Name
-}
+func (g *Group) displayName() string { return groups.Describe(g.Name) }

@@ -225,7 +225,7 @@ func (o *Overview) setCounts(f *facts) {
 			g.Lacks = t.Backlog()
 			g.OldestAt = t.Oldest.TimeOrNil()
 			g.Dead = states.Number{N: t.Dead, AtLeast: t.DeadCapped}
-			g.hasUnpublished = t.BlocksPublishedAt
+			g.hasUnpublished = t.BlocksPublishedAt || f.Mirrored && t.Dead > 0
 		}
 	}
 }

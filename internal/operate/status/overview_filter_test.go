@@ -50,7 +50,7 @@ func TestProblemFilterFindsOnlyItsEvents(t *testing.T) {
 		{"beyond the searched text", "timeout", "timeout", strings.Repeat(long, 50) + "timeout", "Paid", false},
 		{"no text", "", "", "no address", "Paid", false},
 	}
-	for name, subscriber := range map[string]string{"lone": "", "one of several": "mail"} {
+	for name, subscriber := range map[string]string{"row reader": "", "one of several": "mail"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
@@ -93,8 +93,8 @@ func TestRareFailuresHaveNoExactFilter(t *testing.T) {
 }
 
 // A failure is stored in events.outbox if it predates the adoption of the table by Outbox, or
-// happened while there was only one subscriber. Such a failure must count only for the subscribers
-// that want the event and have not handled it.
+// comes from a worker of schema 28. Such a failure must count only for the row readers that want
+// the event and have not handled it.
 func TestRowFailuresCountOnlyForTheirSubscribers(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][]string{{"analytics"}, {"analytics", "crm", "mail", "ship/label"}} {

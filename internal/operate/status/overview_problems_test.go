@@ -154,32 +154,35 @@ func TestAwayHoldsUpAll(t *testing.T) {
 	})
 }
 
-// A subscriber that has left the unnamed group, such as the old name of a sink, affects neither the
-// states of events nor the remaining subscriber.
-func TestFormerSubscriber(t *testing.T) {
+// Events wait for a subscriber that has left the unnamed group, such as the old name of a sink. It
+// does not share the failures of the remaining subscriber.
+func TestMissingSubscriberOfTheUnnamedGroup(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	fixture.AddSubscribers(t, db, "new", "old")
 	addEvents(t, db, 5000, "now() - interval '1 h'")
-	db.Exec(t, "UPDATE events.outbox_subscriber SET missing_since = now(), since = now() WHERE name = 'old'")
-	dead := fixture.AddEvent(t, db, 1, fixture.IsDead)
-	published := fixture.AddEvent(t, db, 1, fixture.IsPublished)
+	db.Exec(t, "UPDATE events.outbox_subscriber SET since = now(), missing_since = CASE name WHEN 'old' THEN now() END")
+	dead := fixture.AddEvent(t, db, 1, fixture.IsPending)
+	db.Exec(t, "INSERT INTO events.outbox_owed SELECT id, 'new', aggregate_type, aggregate_id, false, "+fixture.OwedDead+" FROM events.outbox WHERE id = $1", dead)
+	handled := fixture.AddEvent(t, db, 1, fixture.IsPending)
+	fixture.SetBits(t, db, "new", "id >= $2", dead)
 
-	if got := fixture.FindParts(t, db.Pool, inspect.Filter{State: states.Dead, Subscriber: "new"}); !slices.Equal(got, fixture.WholeEvents(dead)) {
+	want := []states.Part{{Event: dead, Subscriber: "new"}}
+	if got := fixture.FindParts(t, db.Pool, inspect.Filter{State: states.Dead, Subscriber: "new"}); !slices.Equal(got, want) {
 		t.Errorf("dead letters: %v", got)
 	}
 	got, err := inspect.Choose(t.Context(), db.Pool, []int64{dead}, states.Dead, "new")
-	if !slices.Equal(got, fixture.WholeEvents(dead)) {
+	if !slices.Equal(got, want) {
 		t.Errorf("chosen: %v, %v", got, err)
 	}
 
 	o := fixture.ReadOverview(t, db)
-	if s := o.Groups[0].Subscribers; o.Number(states.Pending).String() != "0" || s[0].Dead != 1 ||
+	if s := o.Groups[0].Subscribers; o.Number(states.Pending).String() != "1" || s[0].Dead != 1 ||
 		s[1].Dead != 0 || !s[1].Missing || s[1].Lacks.String() != "2" {
-		t.Errorf("%d pending, %d and %d dead, the former subscriber has %s undelivered", o.Pending, s[0].Dead, s[1].Dead, s[1].Lacks)
+		t.Errorf("%d pending, %d and %d dead, the missing subscriber has %s undelivered", o.Pending, s[0].Dead, s[1].Dead, s[1].Lacks)
 	}
-	d, err := inspect.Show(t.Context(), db.Pool, published)
-	if err != nil || d.State != states.Published || fmt.Sprint(d.Has, d.Lacks, d.KeptFor) != "[new] [] [old]" {
+	d, err := inspect.Show(t.Context(), db.Pool, handled)
+	if err != nil || d.State != states.Waiting || fmt.Sprint(d.Has, d.Lacks) != "[new] [old]" {
 		t.Errorf("got %+v, error %v", d, err)
 	}
 }

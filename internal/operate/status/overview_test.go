@@ -56,7 +56,7 @@ func TestLook(t *testing.T) {
 			t.Fatalf("unexpected overview: %+v", o)
 		}
 		p := o.Problems[0]
-		if p.Title != "One “order” aggregate is blocked" || p.Event != failing || p.Holds != 1 ||
+		if p.Title != "One “order” aggregate is blocked for ledger" || p.Event != failing || p.Holds != 1 ||
 			p.HoldsWhat != "later event of this aggregate" ||
 			!strings.HasPrefix(p.Text, "Closed 1 has failed once. The next attempt is in ") || p.Errors[0].Text != "period 2026-11 is closed" {
 			t.Errorf("unexpected problem: %+v", p)

@@ -48,6 +48,9 @@ type Problem struct {
 	// for a retry. It is set only for [ProblemFailing], and is based on the first [ProblemsAtMost]
 	// failures.
 	Exact bool
+	// Unclaimed lists the errors of those dead letters whose type has no subscriber. It is empty
+	// while a deploy adds types.
+	Unclaimed []ErrorCount
 
 	deliberate bool // the events wait because of a dropped type or a replay
 }

@@ -21,7 +21,7 @@ func (f *facts) withdrawnOf(name string) (n int64) {
 	if name == "" {
 		return min(int64(len(f.WithdrawnDead)), f.Total.Dead)
 	}
-	isLone := len(f.WithdrawnDead) > 0 && name == f.LoneSubscriber()
+	isLone := len(f.WithdrawnDead) > 0 && name == f.LoneRowReader()
 	for _, l := range f.WithdrawnDead {
 		if l.Subscriber == name || l.Subscriber == "" && l.FromEventRow && isLone {
 			n++
@@ -96,6 +96,9 @@ func (f *facts) deadLetterProblems() []Problem {
 	}
 	if slices.ContainsFunc(dead, isUnclaimed) && slices.ContainsFunc(f.Groups, Group.isAddingTypes) {
 		p.Text = "A deploy is in progress, and will deliver the events of the types that it adds. Do not discard those. " + p.Text
+	} else if slices.ContainsFunc(dead, isUnclaimed) {
+		isFailed := func(d eventsdb.DeadEventsRow) bool { return !d.Unclaimed }
+		p.Unclaimed = mostFrequent(countDeadErrors(slices.DeleteFunc(slices.Clone(dead), isFailed)))
 	}
 
 	p.Errors = mostFrequent(countDeadErrors(dead))

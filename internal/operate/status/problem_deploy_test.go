@@ -132,16 +132,13 @@ func TestMissingSubscriber(t *testing.T) {
 		return func(o *outbox) { o.Successors = []eventsdb.SuccessorsRow{{Name: name, NewName: by}} }
 	}
 	examples{
-		"a named group keeps its events": {
+		"its events are kept": {
 			given{missing},
 			"missing",
 			says{
 				"Nothing is lost", "shop/mail is missing: No worker has this subscriber. Its events are kept",
 				"1. Start its program again", "2. …`outbox subscriber forget shop/mail`",
 			},
-		},
-		"the unnamed group keeps them too": {
-			given{unnamedGroup, missing}, "missing", says{"the archive cannot delete them", "!published_at", "Nothing is lost"},
 		},
 		"the time is given if it is known": {
 			given{missing, sinceEleven}, "missing", says{"since 11:00:00"},

@@ -172,8 +172,6 @@ func (f *facts) downProblem(g *Group) Problem {
 	}
 	if g.Name == "" {
 		p.Title = "The unnamed group is down"
-		p.Text = "It has no worker, and is still registered. " +
-			"Only it sets published_at, so no event is marked as published or archived."
 	}
 	p.Text += f.nextRunNote(g)
 	if len(g.StandingBy) == 0 && g.BlockedBy == nil {
@@ -213,7 +211,7 @@ func (f *facts) nextRunNote(g *Group) string {
 
 // retentionNote explains what happens to the events that a group is not receiving.
 func (g *Group) retentionNote() string {
-	if g.gatesPublishedAt && g.Name != "" {
+	if g.gatesPublishedAt {
 		return "Its events are kept. They get no published_at, and the archive cannot delete them."
 	}
 	return "Its events are kept, and the archive cannot delete them."
@@ -328,7 +326,7 @@ func (f *facts) ownPollerProblems(s *SubscriberStatus) []Problem {
 	}
 	text := "Event " + strconv.FormatInt(overdue.ID, 10) + " has waited " + words.Duration(overdue.Age(f.At)) +
 		" for your own poller. " +
-		"While that is registered, no named group sets published_at, and the archive cannot delete new events."
+		"While that is registered, no group sets published_at, and the archive cannot delete new events."
 	return []Problem{f.subscriberProblem(s, ProblemSlow, "is behind", text,
 		thenCheck("If the poller should run, start it"),
 		Remedy{

@@ -36,10 +36,10 @@ func TestGroupIsDown(t *testing.T) {
 			"down",
 			says{"[holds 9 events][filter unpublished subscriber=shop/crm]"},
 		},
-		"the unnamed group holds up published_at for all": {
-			given{unnamedGroup, down, otherGroup()},
+		"the unnamed group is an empty argument": {
+			given{unnamedGroup, down, gatesPublishedAt, otherGroup()},
 			"down",
-			says{"The unnamed group is down: …Only it sets published_at", "`outbox group forget ''`"},
+			says{"The unnamed group is down: …They get no published_at", "`outbox group forget ''`"},
 		},
 		"a group without a schedule has no next run": {
 			given{down}, "down", says{"!next run"},

@@ -119,7 +119,12 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 	}
 
 	// The unnamed group comes last, and takes the sessions that belong to no named group.
-	for _, known := range append(named, eventsdb.OutboxGroup{}) {
+	var unnamed eventsdb.OutboxGroup
+	if len(named) > 0 && named[0].Name == "" {
+		unnamed = named[0]
+		named = named[1:]
+	}
+	for _, known := range append(named, unnamed) {
 		g := Group{GroupWorkers: GroupWorkers{Name: known.Name, Owners: []Owner{}}, hasHook: known.Stamps}
 		rows = g.addSessions(rows, pgnames.KeysOf(known.Number), reports)
 		g.addSessionless(reports)

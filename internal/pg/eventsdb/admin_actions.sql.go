@@ -239,18 +239,10 @@ FROM (
         unnest((SELECT $2::text[])) AS subscriber
 ) delivery
 LEFT JOIN events.outbox_subscriber s ON s.name = delivery.subscriber AND s.missing_since IS NULL
-WHERE CASE
-    WHEN delivery.subscriber = '' THEN (
-        SELECT bool_and(unnamed.missing_since IS NOT NULL)
-        FROM events.outbox_subscriber unnamed
-        WHERE unnamed.group_name = ''
-            AND (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id)
-                LIKE ANY (unnamed.patterns)
-    )
-    ELSE (
+WHERE delivery.subscriber <> ''
+    AND (
         (SELECT e.event_type FROM events.outbox e WHERE e.id = delivery.id) LIKE ANY (s.patterns)
     ) IS NOT TRUE
-END
 `
 
 type CountUnservedParams struct {
@@ -258,9 +250,7 @@ type CountUnservedParams struct {
 	Subscribers []string
 }
 
-// Counts the given deliveries whose subscriber is missing, or no longer has the event's type. A
-// delivery without a subscriber is a failure in the event's own row. It counts if the unnamed group
-// has subscribers of that type, and all of them are missing.
+// Counts the given deliveries whose subscriber is missing, or no longer has the event's type.
 // Index: outbox_pkey.
 func (q *Queries) CountUnserved(ctx context.Context, arg CountUnservedParams) (int64, error) {
 	row := q.db.QueryRow(ctx, CountUnserved, arg.Ids, arg.Subscribers)
@@ -565,43 +555,6 @@ func (q *Queries) LimitIdling(ctx context.Context) error {
 	return err
 }
 
-const LockFailed = `-- name: LockFailed :many
-SELECT o.id, (o.next_retry_at = 'infinity')::boolean AS dead
-FROM events.outbox o
-WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
-    AND COALESCE(o.published_at, 'infinity') = 'infinity'
-    AND o.next_retry_at IS NOT NULL
-ORDER BY o.id
-FOR UPDATE
-`
-
-type LockFailedRow struct {
-	ID   int64
-	Dead bool
-}
-
-// Locks and returns the given events that have a row failure.
-// Index: outbox_pkey.
-func (q *Queries) LockFailed(ctx context.Context, ids []int64) ([]LockFailedRow, error) {
-	rows, err := q.db.Query(ctx, LockFailed, ids)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []LockFailedRow{}
-	for rows.Next() {
-		var i LockFailedRow
-		if err := rows.Scan(&i.ID, &i.Dead); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
 const LockOwedDead = `-- name: LockOwedDead :many
 SELECT dead.outbox_id, dead.subscriber
 FROM (
@@ -707,7 +660,7 @@ reader AS MATERIALIZED (
     FROM lane l
     LEFT JOIN events.outbox_subscriber s
         ON s.name = l.subscriber
-        OR l.subscriber = '' AND s.group_name = '' AND s.missing_since IS NULL
+        OR l.subscriber = '' AND s.since = 'infinity' AND s.missing_since IS NULL
 )
 SELECT n.id::bigint AS id, n.later::bigint AS later
 FROM reader r
@@ -770,7 +723,7 @@ type OvertakersRow struct {
 
 // Finds the given deliveries that will arrive out of order. For each, `later` counts the later
 // events of the aggregate that the subscriber has already received, among the next `bound`. An
-// empty subscriber stands for each subscriber of the unnamed group.
+// empty subscriber stands for each row reader.
 // rule:pending
 // Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_owed_aggregate_idx,
 // outbox_mark_pkey.
@@ -978,6 +931,44 @@ func (q *Queries) ResendBatch(ctx context.Context, arg ResendBatchParams) ([]Res
 	for rows.Next() {
 		var i ResendBatchRow
 		if err := rows.Scan(&i.OutboxID, &i.Subscriber); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
+const RowFailuresAmong = `-- name: RowFailuresAmong :many
+SELECT o.id, (o.next_retry_at = 'infinity')::boolean AS dead
+FROM events.outbox o
+WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
+    AND COALESCE(o.published_at, 'infinity') = 'infinity'
+    AND o.next_retry_at IS NOT NULL
+    -- rule:mirror
+    AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
+ORDER BY o.id
+`
+
+type RowFailuresAmongRow struct {
+	ID   int64
+	Dead bool
+}
+
+// Returns the given events that have a row failure.
+// Index: outbox_pkey.
+func (q *Queries) RowFailuresAmong(ctx context.Context, ids []int64) ([]RowFailuresAmongRow, error) {
+	rows, err := q.db.Query(ctx, RowFailuresAmong, ids)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []RowFailuresAmongRow{}
+	for rows.Next() {
+		var i RowFailuresAmongRow
+		if err := rows.Scan(&i.ID, &i.Dead); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

@@ -11,6 +11,63 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
+const EndAdopted = `-- name: EndAdopted :many
+WITH ended AS (
+    DELETE FROM events.outbox_owed w
+    WHERE w.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
+        AND w.subscriber || '' = 'own-poller'
+        AND NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = 'own-poller')
+    RETURNING w.outbox_id, w.aggregate_type, w.aggregate_id
+),
+unclaimed AS (
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
+        next_retry_at
+    )
+    SELECT
+        d.outbox_id, '', d.aggregate_type, d.aggregate_id, false, 10,
+        'no subscriber for event type "'
+            || (SELECT left(e.event_type, 200) FROM events.outbox e WHERE e.id = d.outbox_id)
+            || '"',
+        'infinity'
+    FROM ended d
+    ORDER BY d.outbox_id
+    ON CONFLICT (outbox_id, subscriber) DO NOTHING
+    RETURNING outbox_id
+)
+SELECT d.outbox_id, (d.outbox_id IN (SELECT u.outbox_id FROM unclaimed u))::boolean AS unclaimed
+FROM ended d
+`
+
+type EndAdoptedRow struct {
+	OutboxID  int64
+	Unclaimed bool
+}
+
+// Deletes the given events' adopted dead letters after ReleaseWithheld, and returns the events.
+// Those that no subscriber wants become unclaimed.
+// Indexes: outbox_owed_pkey, outbox_pkey.
+// unclaimed: the trigger outbox_check_owed refuses the events that have a subscriber.
+func (q *Queries) EndAdopted(ctx context.Context, ids []int64) ([]EndAdoptedRow, error) {
+	rows, err := q.db.Query(ctx, EndAdopted, ids)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []EndAdoptedRow{}
+	for rows.Next() {
+		var i EndAdoptedRow
+		if err := rows.Scan(&i.OutboxID, &i.Unclaimed); err != nil {
+			return nil, err
+		}
+		items = append(items, i)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const EndPollersAttempts = `-- name: EndPollersAttempts :one
 
 WITH page AS MATERIALIZED (
@@ -47,7 +104,8 @@ type EndPollersAttemptsRow struct {
 // Handles the failures in an adopted table: an outbox that a service used to read with a poller of
 // its own. That poller is registered as the subscriber 'own-poller' until an operator retires it.
 // That poller's dead letters, the "adopted" ones, must not be delivered until an operator retries
-// them. The callers are the packages actions and roster. See also db/schema/16_adoption.sql.
+// them. Once it is retired, they are owed rows under its name. The callers are the packages actions
+// and roster. See also db/schema/16_adoption.sql and 07_retry_columns.sql.
 //
 // db/queries/README.md explains the terms and the planner hints.
 // Scans a page of unpublished events. Those on which the service's poller has given up, after 10
@@ -59,38 +117,6 @@ func (q *Queries) EndPollersAttempts(ctx context.Context, arg EndPollersAttempts
 	var i EndPollersAttemptsRow
 	err := row.Scan(&i.Scanned, &i.LastID)
 	return i, err
-}
-
-const EndRowFailures = `-- name: EndRowFailures :execrows
-WITH ended AS (
-    UPDATE events.outbox e
-    SET next_retry_at = NULL
-    WHERE e.id = ANY ((SELECT $1::bigint[])::bigint[])
-    RETURNING e.id, e.aggregate_type, e.aggregate_id, e.event_type
-)
-INSERT INTO events.outbox_owed (
-    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-    next_retry_at
-)
-SELECT
-    d.id, '', d.aggregate_type, d.aggregate_id, false, 10,
-    'no subscriber for event type "' || left(d.event_type, 200) || '"',
-    'infinity'
-FROM ended d
-WHERE NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE d.event_type LIKE ANY (s.patterns))
-ORDER BY d.id
-ON CONFLICT (outbox_id, subscriber) DO NOTHING
-`
-
-// Clears the row failures of the given events, so that named groups can set published_at. Events
-// that no subscriber wants become unclaimed. The row count is the number of newly unclaimed events.
-// Index: outbox_pkey.
-func (q *Queries) EndRowFailures(ctx context.Context, ids []int64) (int64, error) {
-	result, err := q.db.Exec(ctx, EndRowFailures, ids)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected(), nil
 }
 
 const KeepPollersEvents = `-- name: KeepPollersEvents :exec
@@ -105,7 +131,7 @@ SELECT
 FROM events.outbox e
 WHERE e.published_at IS NULL
     AND e.next_retry_at IS DISTINCT FROM 'infinity'
-    AND (SELECT bool_and(s.group_name <> '') FROM events.outbox_subscriber s)
+    AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) -- rule:mirror
     AND NOT EXISTS (
         SELECT FROM events.outbox_subscriber s
         WHERE e.event_type LIKE ANY (s.patterns)
@@ -116,27 +142,12 @@ ON CONFLICT (outbox_id, subscriber) DO NOTHING
 `
 
 // Records the retired poller's pending events as unclaimed if no subscriber wants them. Otherwise
-// the named groups, which have skipped those events, would set published_at and leave no sign that
-// they were never delivered. The query applies only if all remaining subscribers are in named
-// groups.
+// the groups, which have skipped those events, would set published_at and leave no sign that
+// they were never delivered. The query applies only if no row reader remains.
 // Index: outbox_unpublished_idx.
 func (q *Queries) KeepPollersEvents(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, KeepPollersEvents)
 	return err
-}
-
-const OnlyNamedGroups = `-- name: OnlyNamedGroups :one
-SELECT COALESCE(bool_and(s.group_name <> ''), false)::boolean
-FROM events.outbox_subscriber s
-`
-
-// Reports whether subscribers exist and all of them are in named groups. In that case no worker
-// retries row failures.
-func (q *Queries) OnlyNamedGroups(ctx context.Context) (bool, error) {
-	row := q.db.QueryRow(ctx, OnlyNamedGroups)
-	var column_1 bool
-	err := row.Scan(&column_1)
-	return column_1, err
 }
 
 const PassDeadLetters = `-- name: PassDeadLetters :exec
@@ -149,18 +160,25 @@ periods AS MATERIALIZED (
 ),
 dead AS MATERIALIZED (
     SELECT
-        e.id, e.occurred_at,
-        (e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)) IS TRUE
-            OR NOT EXISTS (
-                SELECT FROM events.outbox_subscriber u
-                WHERE u.group_name = ''
-                    AND NOT (u.name = 'own-poller' AND u.types IS NULL)
-            ) AS adopted
+        e.id, e.occurred_at, e.event_type,
+        CASE -- rule:mirror
+            WHEN $2::boolean THEN true
+            WHEN (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) THEN EXISTS (
+                SELECT FROM events.outbox_owed w
+                WHERE w.outbox_id = e.id AND w.subscriber || '' = 'own-poller'
+                OFFSET 0
+            )
+            ELSE (e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)) IS TRUE
+                OR NOT EXISTS (
+                    SELECT FROM events.outbox_subscriber u
+                    WHERE u.since = 'infinity' AND NOT (u.name = 'own-poller' AND u.types IS NULL)
+                )
+        END AS adopted
     FROM events.outbox e
-    WHERE e.id = ANY ((SELECT $2::bigint[])::bigint[])
+    WHERE e.id = ANY ((SELECT $3::bigint[])::bigint[])
         AND COALESCE(e.published_at, 'infinity') = 'infinity'
         AND e.next_retry_at = 'infinity'
-        AND e.event_type LIKE ANY ($3::text[])
+        AND NOT EXISTS (SELECT FROM events.outbox_bit($1::text, e.id))
         AND (e.id <@ (SELECT unread FROM periods)) IS NOT TRUE
 ),
 marked AS (
@@ -171,7 +189,13 @@ marked AS (
         bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
     FROM dead d
     WHERE d.adopted
-        OR d.occurred_at < $4::timestamptz
+        OR d.occurred_at < $4::timestamptz AND NOT EXISTS (
+            SELECT FROM events.outbox_subscriber s
+            WHERE s.since < 'infinity'
+                AND s.missing_since IS NULL
+                AND d.event_type LIKE ANY (s.patterns)
+                AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, d.id))
+        )
     GROUP BY 2
     ORDER BY 2
     ON CONFLICT (subscriber, block) DO UPDATE
@@ -184,32 +208,33 @@ SET withheld = s.withheld + COALESCE((
     WHERE d.adopted
 ), '{}')
 WHERE s.name = $1::text
-    AND s.group_name <> ''
 `
 
 type PassDeadLettersParams struct {
 	Subscriber string
+	AllAdopted bool
 	Ids        []int64
-	Patterns   []string
 	Before     pgtype.Timestamptz
 }
 
 // Makes a new subscriber skip old dead letters, by marking them. It considers the given events
-// whose own row is a dead letter and whose type matches `patterns`:
+// whose own row shows a dead letter, and that the subscriber has not marked:
 //   - An event that arrived while the subscriber's worker was a standby is never skipped.
-//   - An adopted dead letter is skipped. In a named group it is also recorded as withheld.
-//   - Another subscriber's dead letter is skipped if it occurred before the time `before`.
+//   - An adopted dead letter is skipped, and recorded as withheld. With all_adopted, each is one.
+//   - Another subscriber's dead letter is skipped if it occurred before the time `before`, and no
+//     subscriber has yet to read it.
 //
+// rule:pending
 // Indexes: outbox_pkey, outbox_mark_pkey.
 // periods: the ids that arrived while the worker was a standby. See worker_periods.sql.
-// dead: the candidates. A dead letter is adopted if it dates from the time of the service's poller,
-// or if the unnamed group has no subscriber other than that poller.
+// dead: the candidates. A row failure is adopted if it dates from the time of the service's poller,
+// or if that poller is the only row reader.
 // marked: sets the bits of the skipped events.
 func (q *Queries) PassDeadLetters(ctx context.Context, arg PassDeadLettersParams) error {
 	_, err := q.db.Exec(ctx, PassDeadLetters,
 		arg.Subscriber,
+		arg.AllAdopted,
 		arg.Ids,
-		arg.Patterns,
 		arg.Before,
 	)
 	return err
@@ -254,7 +279,7 @@ type ReleaseWithheldRow struct {
 }
 
 // Queues withheld dead letters for the subscribers that skipped them, and returns each pair of
-// event and subscriber. Run LockFailed first.
+// event and subscriber. Run LockEvents first.
 // Indexes: outbox_pkey, outbox_owed_pkey.
 // released: each given event, paired with the subscribers that want its type and list it as
 // withheld.

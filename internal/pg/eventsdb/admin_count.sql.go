@@ -104,7 +104,8 @@ unpublished AS MATERIALIZED (
 ),
 counted AS MATERIALIZED (
     SELECT
-        e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.published_at, e.next_retry_at,
+        e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.published_at,
+        CASE WHEN NOT $12::boolean THEN e.next_retry_at END AS next_retry_at,
         -- Go cannot tell these times from a missing one.
         CASE WHEN isfinite(e.occurred_at) THEN NULLIF(e.occurred_at, '0001-01-01Z') END
             AS occurred_at
@@ -190,7 +191,7 @@ owed_masks AS (
         bit_or(w.mask) AS mask,
         bit_or(w.mask) FILTER (WHERE w.next_retry_at = 'infinity') AS dead,
         bit_or(w.mask) FILTER (WHERE w.retrying) AS retrying,
-        bit_or(w.mask) FILTER (WHERE w.retrying AND w.next_retry_at <= $12::timestamptz)
+        bit_or(w.mask) FILTER (WHERE w.retrying AND w.next_retry_at <= $13::timestamptz)
             AS due
     FROM (
         SELECT
@@ -200,14 +201,14 @@ owed_masks AS (
             $1::text::varbit
                 >> array_position($2::text[], o.subscriber) AS mask
         FROM events.outbox_owed o
-        WHERE $13::boolean
+        WHERE $14::boolean
             AND o.outbox_id = ANY (ARRAY(SELECT e.id FROM counted e))
         ORDER BY o.outbox_id
     ) w
     GROUP BY w.id
 ),
 blocking AS MATERIALIZED (
-    SELECT m.member, m.name FROM members m WHERE m.name = ANY ($14::text[])
+    SELECT m.member, m.name FROM members m WHERE m.name = ANY ($15::text[])
 ),
 blockers AS MATERIALIZED (
     SELECT
@@ -278,7 +279,7 @@ blockers AS MATERIALIZED (
                 ) IS DISTINCT FROM 1
             )
             FROM events.outbox r
-            WHERE $15::boolean
+            WHERE $16::boolean
                 AND $8::boolean
                 AND r.aggregate_type = ANY (ARRAY[a.aggregate_type])
                 AND r.aggregate_id = a.aggregate_id
@@ -289,15 +290,15 @@ blockers AS MATERIALIZED (
             LIMIT 1
         )
     ) b
-    WHERE cardinality($14::text[]) > 0
-        OR $15::boolean AND $8::boolean
+    WHERE cardinality($15::text[]) > 0
+        OR $16::boolean AND $8::boolean
     GROUP BY 1, 2, 3
 ),
 behind AS (
     SELECT
         e.id,
         bit_or(b.mask) AS mask,
-        bit_or(b.mask) FILTER (WHERE b.failed AND $15::boolean) AS failure,
+        bit_or(b.mask) FILTER (WHERE b.failed AND $16::boolean) AS failure,
         bit_or(b.mask) FILTER (WHERE b.lacks_after < e.id) AS onward,
         bit_or(b.row_holds) AS row_holds
     FROM blockers b, unnest(b.ids) AS e (id)
@@ -308,20 +309,20 @@ behind AS (
 
 classes AS (
     SELECT
-        COALESCE(bit_or(u.mask), $16::text::varbit) AS unprocessed,
-        COALESCE(w.mask::text, $16::text)::varbit AS owed,
-        COALESCE(w.dead::text, $16::text)::varbit AS owed_dead,
-        COALESCE(w.retrying::text, $16::text)::varbit AS owed_retrying,
-        COALESCE(w.due::text, $16::text)::varbit AS owed_due,
-        COALESCE(b.mask::text, $16::text)::varbit AS behind,
-        COALESCE(b.failure::text, $16::text)::varbit AS behind_failure,
-        COALESCE(b.onward::text, $16::text)::varbit AS behind_onward,
-        COALESCE(b.row_holds::text, $16::text)::varbit AS row_holds,
+        COALESCE(bit_or(u.mask), $17::text::varbit) AS unprocessed,
+        COALESCE(w.mask::text, $17::text)::varbit AS owed,
+        COALESCE(w.dead::text, $17::text)::varbit AS owed_dead,
+        COALESCE(w.retrying::text, $17::text)::varbit AS owed_retrying,
+        COALESCE(w.due::text, $17::text)::varbit AS owed_due,
+        COALESCE(b.mask::text, $17::text)::varbit AS behind,
+        COALESCE(b.failure::text, $17::text)::varbit AS behind_failure,
+        COALESCE(b.onward::text, $17::text)::varbit AS behind_onward,
+        COALESCE(b.row_holds::text, $17::text)::varbit AS row_holds,
         CASE WHEN b.onward IS NOT NULL THEN e.event_type END AS replayed_type,
         e.published_at IS NOT NULL AS published,
         CASE
             WHEN e.next_retry_at = 'infinity' THEN 'dead'
-            WHEN e.next_retry_at > $12::timestamptz THEN 'retrying'
+            WHEN e.next_retry_at > $13::timestamptz THEN 'retrying'
             WHEN e.next_retry_at IS NOT NULL THEN 'due'
         END AS row_failure,
         count(*) AS events,
@@ -344,7 +345,7 @@ classes AS (
 derived AS MATERIALIZED (
     SELECT
         c.events, c.lowest_id, c.ids, c.aggregate_types, c.aggregate_ids, c.published,
-        c.row_failure, c.owed, c.owed_retrying, c.owed_due, d.kept, w.from_row,
+        c.row_failure, c.owed, c.owed_retrying, c.owed_due, w.from_row,
         d.unmarked | w.from_row AS not_owed,
         (d.unmarked | d.replayed | c.owed | w.from_row) & ~s.dead AS live,
         s.dead | s.row_retrying | c.owed_retrying AS failed,
@@ -363,8 +364,7 @@ derived AS MATERIALIZED (
     FROM classes c
     CROSS JOIN LATERAL (
         SELECT
-            c.unprocessed & ~c.owed & $17::text::varbit AS kept,
-            c.unprocessed & ~c.owed & ~$17::text::varbit AS unmarked,
+            c.unprocessed & ~c.owed AS unmarked,
             -- The types of an unregistered subscriber are unknown, so any published event counts.
             c.behind_onward & ~c.unprocessed & COALESCE((
                 SELECT bit_or(m.mask)
@@ -372,7 +372,7 @@ derived AS MATERIALIZED (
                 WHERE c.replayed_type IS NOT NULL
                     AND t.event_type = c.replayed_type
                     AND (m.member = ANY (t.members) OR m.since IS NULL AND c.published)
-            ), $16::text::varbit) AS replayed,
+            ), $17::text::varbit) AS replayed,
             c.unprocessed & ~c.owed & $18::text::varbit
                 & CASE WHEN c.row_failure IS NULL THEN c.row_holds ELSE c.unprocessed END AS sharing
         OFFSET 0
@@ -382,7 +382,7 @@ derived AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT CASE
             WHEN c.published OR NOT $11::boolean
-            THEN $16::text::varbit
+            THEN $17::text::varbit
             WHEN bit_count(d.unmarked | d.replayed | c.owed) = 0
                 OR c.row_failure IS NOT NULL AND bit_count(d.sharing) = 0
             THEN $1::text::varbit
@@ -394,9 +394,9 @@ derived AS MATERIALIZED (
         SELECT
             CASE WHEN c.row_failure = 'dead' THEN c.owed_dead | w.from_row ELSE c.owed_dead END
                 AS dead,
-            CASE WHEN c.row_failure <> 'dead' THEN w.from_row ELSE $16::text::varbit
+            CASE WHEN c.row_failure <> 'dead' THEN w.from_row ELSE $17::text::varbit
             END AS row_retrying,
-            CASE WHEN get_bit(c.behind, 0) = 1 THEN w.from_row ELSE $16::text::varbit
+            CASE WHEN get_bit(c.behind, 0) = 1 THEN w.from_row ELSE $17::text::varbit
             END AS row_held
     ) s
 ),
@@ -408,7 +408,7 @@ aggregates AS MATERIALIZED (
         SELECT bit_or(e.mask) AS mask
         FROM (
             SELECT
-                d.live | d.kept AS mask,
+                d.live AS mask,
                 unnest(d.aggregate_types) AS aggregate_type,
                 unnest(d.aggregate_ids) AS aggregate_id
             FROM derived d
@@ -483,7 +483,7 @@ scheduled AS MATERIALIZED (
         ON (h.aggregate_type, h.aggregate_id) = (t.aggregate_type, t.aggregate_id)
             AND h.member = t.member
             AND get_bit(t.behind, t.member) = 0
-    WHERE $15::boolean
+    WHERE $16::boolean
     GROUP BY 1, 2, 3, 4, 5, 6, t.last_error, t.mask::text, (t.mask & ~t.behind)::text
 ),
 scopes AS (
@@ -504,22 +504,21 @@ sums AS (
             sum(d.events * (
                 bit_count(d.owed_due & s.mask) + (i.row_retrying AND d.row_failure = 'due')::int
             )) AS due,
-            bool_or(i.not_owed AND NOT d.published) AS blocks,
+            bool_or(NOT d.published) AS blocks,
             min(d.lowest_id) FILTER (WHERE i.not_owed) AS lowest_id,
             min(d.oldest) AS oldest,
             min(d.first) FILTER (WHERE i.not_owed AND NOT i.failed) AS first,
             min(d.oldest) FILTER (WHERE i.ready) AS longest_due
         FROM derived d
-        CROSS JOIN LATERAL (SELECT s.own AND bit_count(d.kept & s.mask) > 0 AS kept) k
         CROSS JOIN LATERAL (
             SELECT
                 bit_count(d.failed & s.mask) > 0 AS failed,
                 bit_count(d.held & d.live & s.mask) > 0 AS held,
                 bit_count(d.row_retrying & s.mask) > 0 AS row_retrying,
-                k.kept OR bit_count(d.not_owed & s.mask) > 0 AS not_owed,
-                k.kept OR bit_count(d.live & ~(d.behind | d.owed | d.failed) & s.mask) > 0 AS ready
+                bit_count(d.not_owed & s.mask) > 0 AS not_owed,
+                bit_count(d.live & ~(d.behind | d.owed | d.failed) & s.mask) > 0 AS ready
         ) i
-        WHERE (k.kept OR bit_count(d.live & s.mask) > 0)
+        WHERE bit_count(d.live & s.mask) > 0
             AND (s.scope <> 1 OR d.single AND NOT i.failed)
     ) c
     WHERE c.undelivered > 0
@@ -534,16 +533,16 @@ SELECT json_strip_nulls(json_build_object(
     'Oldest', s.oldest,
     'FirstPending', CASE WHEN s.scope = 0 AND s.first IS NOT NULL
         THEN ARRAY[s.first[2], s.first[1]] END,
-    'Aggregates', CASE WHEN s.own AND NOT $15::boolean
+    'Aggregates', CASE WHEN s.own AND NOT $16::boolean
         THEN (SELECT sum(a.aggregates) FROM aggregates a WHERE bit_count(a.mask & s.mask) > 0) END,
-    'BlocksPublishedAt', CASE WHEN $15::boolean AND NOT s.own THEN s.blocks END,
-    'LowestID', CASE WHEN $15::boolean AND s.own THEN s.lowest_id END,
-    'LongestDue', CASE WHEN $15::boolean THEN LEAST(s.longest_due, (
+    'BlocksPublishedAt', CASE WHEN $16::boolean AND NOT s.own THEN s.blocks END,
+    'LowestID', CASE WHEN $16::boolean AND s.own THEN s.lowest_id END,
+    'LongestDue', CASE WHEN $16::boolean THEN LEAST(s.longest_due, (
         SELECT min(LEAST(t.next_retry, t.always_due))
         FROM scheduled t
         WHERE bit_count(t.ready & s.mask) > 0 AND (s.scope <> 1 OR t.waits_alone)
     )) END,
-    'NextRetry', CASE WHEN $15::boolean AND s.scope = 0 THEN (
+    'NextRetry', CASE WHEN $16::boolean AND s.scope = 0 THEN (
         SELECT min(t.next_retry) FROM scheduled t WHERE t.retrying AND t.member IS NOT NULL
     ) END
 ))::json AS sum
@@ -567,7 +566,7 @@ UNION ALL
         'NextRetry', t.next_retry
     )))
     FROM scheduled t
-    WHERE $15::boolean AND t.retrying AND t.member IS NOT NULL
+    WHERE $16::boolean AND t.retrying AND t.member IS NOT NULL
     ORDER BY t.first_id, t.member
 )
 `
@@ -584,12 +583,12 @@ type CountDeliveriesParams struct {
 	LiveIds        string
 	UnpublishedIds string
 	CountsRows     bool
+	Mirrored       bool
 	Now            pgtype.Timestamptz
 	AnyOwed        bool
 	Blocking       []string
 	Detailed       bool
 	Nobody         string
-	Former         string
 	UsesRow        string
 	ErrorLength    int32
 	Scopes         []string
@@ -639,8 +638,7 @@ type CountDeliveriesParams struct {
 // holding: how many events of an aggregate each member's first failure holds.
 // scheduled: the deliveries that have a time of their own, which are the live owed rows and the
 // retries in events.outbox. Equal failures share a row.
-// sums: an event counts in its worst state among a scope's deliveries. Only a subscriber's own
-// scope counts the events that are kept for it.
+// sums: an event counts in its worst state among a scope's deliveries.
 func (q *Queries) CountDeliveries(ctx context.Context, arg CountDeliveriesParams) ([][]byte, error) {
 	rows, err := q.db.Query(ctx, CountDeliveries,
 		arg.Whole,
@@ -654,12 +652,12 @@ func (q *Queries) CountDeliveries(ctx context.Context, arg CountDeliveriesParams
 		arg.LiveIds,
 		arg.UnpublishedIds,
 		arg.CountsRows,
+		arg.Mirrored,
 		arg.Now,
 		arg.AnyOwed,
 		arg.Blocking,
 		arg.Detailed,
 		arg.Nobody,
-		arg.Former,
 		arg.UsesRow,
 		arg.ErrorLength,
 		arg.Scopes,

@@ -125,8 +125,7 @@ SELECT
         ELSE ARRAY(
             SELECT s.name
             FROM events.outbox_subscriber s
-            WHERE (s.group_name <> '' OR s.missing_since IS NULL)
-                AND s.types IS NOT NULL
+            WHERE s.types IS NOT NULL
                 AND t.event_type LIKE ANY (s.patterns)
             ORDER BY s.name COLLATE "C"
         )
@@ -146,8 +145,7 @@ type CatalogueTypesRow struct {
 }
 
 // Like EventTypes, but lists the subscribers that want each type now, even if their workers are
-// down. It omits subscribers that the unnamed group (the worker program without a group name) no
-// longer runs.
+// down.
 func (q *Queries) CatalogueTypes(ctx context.Context) ([]CatalogueTypesRow, error) {
 	rows, err := q.db.Query(ctx, CatalogueTypes)
 	if err != nil {
@@ -432,7 +430,7 @@ const RetrySchedules = `-- name: RetrySchedules :many
 SELECT s.retry_schedule::jsonb AS schedule, array_agg(DISTINCT n.name)::text[] AS subscribers
 FROM events.outbox_subscriber s, unnest(ARRAY[s.name, '']) AS n (name)
 WHERE s.retry_schedule <> 'null'
-    AND (n.name <> '' OR s.group_name = '' AND s.missing_since IS NULL)
+    AND (n.name <> '' OR s.since = 'infinity' AND s.missing_since IS NULL)
 GROUP BY s.retry_schedule
 ORDER BY s.retry_schedule -> 'attempts'
 `
@@ -444,8 +442,8 @@ type RetrySchedulesRow struct {
 
 // Returns each recorded retry schedule once, with its subscribers.
 //
-// The name ” is for failures in the event's own row. They belong to the unnamed group, and last
-// longest for its subscriber with the most attempts, whose schedule comes last.
+// The name ” is for failures in the event's own row. They belong to the row readers, and last
+// longest for the one with the most attempts, whose schedule comes last.
 func (q *Queries) RetrySchedules(ctx context.Context) ([]RetrySchedulesRow, error) {
 	rows, err := q.db.Query(ctx, RetrySchedules)
 	if err != nil {

@@ -13,17 +13,17 @@ const AnnouncePass = `-- name: AnnouncePass :exec
 UPDATE events.outbox_subscriber s
 SET erasures = s.erasures + 1
 WHERE s.name = ANY ($1::text[])
-    OR s.group_name = '' AND '' = ANY ($1::text[])
+    OR s.since = 'infinity' AND '' = ANY ($1::text[])
 `
 
 // Like AnnounceErasure, but only the given subscribers drop their queued events. An empty name
-// stands for the unnamed group.
+// stands for the row readers.
 func (q *Queries) AnnouncePass(ctx context.Context, subscribers []string) error {
 	_, err := q.db.Exec(ctx, AnnouncePass, subscribers)
 	return err
 }
 
-const LockEventsToPass = `-- name: LockEventsToPass :exec
+const LockEvents = `-- name: LockEvents :exec
 
 SELECT FROM events.outbox o
 WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
@@ -35,11 +35,12 @@ FOR NO KEY UPDATE
 // admin_actions.sql.
 //
 // db/queries/README.md explains the terms and the planner hints.
-// Keeps the given events from being published or deleted. The lock does not conflict with a foreign
-// key check, so it does not wait for the transaction of a hanging handler.
+// Keeps the given events from being published or deleted. Run it before changing their failures,
+// whose mirror takes the same lock. The lock does not conflict with a foreign key check, so it does
+// not wait for the transaction of a hanging handler.
 // Index: outbox_pkey.
-func (q *Queries) LockEventsToPass(ctx context.Context, ids []int64) error {
-	_, err := q.db.Exec(ctx, LockEventsToPass, ids)
+func (q *Queries) LockEvents(ctx context.Context, ids []int64) error {
+	_, err := q.db.Exec(ctx, LockEvents, ids)
 	return err
 }
 
@@ -134,6 +135,8 @@ passed AS (
     WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
         AND COALESCE(o.published_at, 'infinity') = 'infinity'
         AND o.next_retry_at < 'infinity'
+        -- rule:mirror
+        AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
     RETURNING o.id, o.aggregate_type, o.aggregate_id
 ),
 next AS (
@@ -216,7 +219,7 @@ passed AS (
 continued AS MATERIALIZED (
     SELECT
         c.outbox_id, c.subscriber, c.aggregate_type, c.aggregate_id,
-        s.group_name, s.patterns, s.since, s.withheld,
+        s.patterns, s.since, s.withheld,
         (
             SELECT e.id
             FROM events.outbox e
@@ -274,7 +277,7 @@ next AS (
                 AND (e.next_retry_at IS NULL OR (e.id <@ c.withheld) IS NOT TRUE)
                 AND (e.published_at < c.since) IS NOT TRUE
                 AND NOT EXISTS (SELECT FROM events.outbox_bit(c.subscriber, e.id))
-                AND (c.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
+                AND (c.since < 'infinity' OR e.next_retry_at IS DISTINCT FROM 'infinity')
                 AND NOT EXISTS (
                     SELECT FROM events.outbox_owed x
                     WHERE x.outbox_id = e.id
@@ -358,7 +361,7 @@ type PassWaitingEventsParams struct {
 	Subscriber string
 }
 
-// Makes undelivered events dead letters of the unnamed group's only subscriber. If an event or its
+// Makes undelivered events dead letters of the only row reader. If an event or its
 // owed row was blocking the aggregate, the event becomes a retry instead, for PassEvents to finish.
 // It stores no error, because an operator's role may not update last_error.
 // Indexes: outbox_pkey, outbox_owed_pkey.

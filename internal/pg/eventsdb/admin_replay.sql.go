@@ -127,7 +127,7 @@ CROSS JOIN LATERAL (
             ),
             e.event_type LIKE ANY (s.patterns)
                 AND COALESCE(e.published_at, 'infinity') >= s.since
-                AND (e.next_retry_at IS NULL OR s.group_name <> '')
+                AND (e.next_retry_at IS NULL OR s.since < 'infinity')
                 AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
         )
     ORDER BY e.aggregate_type, e.id
@@ -157,7 +157,7 @@ func (q *Queries) DeleteRequested(ctx context.Context, arg DeleteRequestedParams
 const ExpandPast = `-- name: ExpandPast :exec
 WITH
 lane AS MATERIALIZED (
-    SELECT g.aggregate_type, g.aggregate_id, g.subscriber, g.last_id, g.ids, s.patterns, s.group_name, s.withheld, onward.ids AS onward_ids
+    SELECT g.aggregate_type, g.aggregate_id, g.subscriber, g.last_id, g.ids, s.patterns, s.since, s.withheld, onward.ids AS onward_ids
     FROM (
         SELECT
             o.aggregate_type, o.aggregate_id, delivery.subscriber,
@@ -243,7 +243,7 @@ CROSS JOIN LATERAL (
         AND e.event_type LIKE ANY (l.patterns)
         AND (
             e.next_retry_at IS NULL
-            OR NOT e.id <@ l.withheld AND (l.group_name <> '' OR e.published_at IS NOT NULL)
+            OR NOT e.id <@ l.withheld AND (l.since < 'infinity' OR e.published_at IS NOT NULL)
         )
         AND NOT EXISTS (
             SELECT FROM events.outbox_owed x
@@ -527,7 +527,7 @@ func (q *Queries) ReplayFrom(ctx context.Context, arg ReplayFromParams) error {
 }
 
 const ReplayingSubscribers = `-- name: ReplayingSubscribers :many
-SELECT s.name, s.group_name
+SELECT s.name, (s.since = 'infinity')::boolean AS row_reader
 FROM events.outbox_subscriber s
 WHERE EXISTS (
     SELECT FROM events.outbox_owed w
@@ -539,7 +539,7 @@ WHERE EXISTS (
 
 type ReplayingSubscribersRow struct {
 	Name      string
-	GroupName string
+	RowReader bool
 }
 
 // Returns the subscribers that have an onward row.
@@ -553,7 +553,7 @@ func (q *Queries) ReplayingSubscribers(ctx context.Context) ([]ReplayingSubscrib
 	items := []ReplayingSubscribersRow{}
 	for rows.Next() {
 		var i ReplayingSubscribersRow
-		if err := rows.Scan(&i.Name, &i.GroupName); err != nil {
+		if err := rows.Scan(&i.Name, &i.RowReader); err != nil {
 			return nil, err
 		}
 		items = append(items, i)
@@ -568,7 +568,7 @@ const WantedAmong = `-- name: WantedAmong :many
 SELECT
     e.id, e.aggregate_type, e.aggregate_id,
     (e.occurred_at >= $1::timestamptz)::boolean AS recent,
-    (s.group_name = '' AND e.published_at IS NULL)::boolean AS in_row
+    (s.since = 'infinity' AND e.published_at IS NULL)::boolean AS in_row
 FROM events.outbox e
 JOIN events.outbox_subscriber s
     ON s.name = $2::text

@@ -11,37 +11,6 @@ import (
 	"github.com/google/uuid"
 )
 
-const FailedRowsAmong = `-- name: FailedRowsAmong :many
-SELECT o.id
-FROM events.outbox o
-WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
-    AND o.published_at IS NULL
-    AND o.next_retry_at IS NOT NULL
-ORDER BY o.id
-`
-
-// Returns the given events whose row in events.outbox is in retry or is a dead letter.
-// Index: outbox_unpublished_idx or outbox_pkey.
-func (q *Queries) FailedRowsAmong(ctx context.Context, ids []int64) ([]int64, error) {
-	rows, err := q.db.Query(ctx, FailedRowsAmong, ids)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		items = append(items, id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
 const HasAggregateType = `-- name: HasAggregateType :one
 SELECT EXISTS (
     SELECT FROM events.outbox o

@@ -145,6 +145,8 @@ dead AS MATERIALIZED (
         FROM events.outbox o
         WHERE o.published_at IS NULL
             AND o.next_retry_at = 'infinity'
+            -- rule:mirror
+            AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
         ORDER BY o.id DESC
         LIMIT $1::bigint
     )
@@ -269,7 +271,7 @@ FROM events.outbox_group g
 ORDER BY g.name COLLATE "C"
 `
 
-// Returns the named groups of subscribers. `number` is added to the keys of a group's advisory
+// Returns the groups that have a row. `number` is added to the keys of a group's advisory
 // locks. `stamps` is true if only this group may set published_at.
 func (q *Queries) KnownGroups(ctx context.Context) ([]OutboxGroup, error) {
 	rows, err := q.db.Query(ctx, KnownGroups)

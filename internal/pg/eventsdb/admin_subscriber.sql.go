@@ -22,19 +22,29 @@ func (q *Queries) ForgetAllSubscribers(ctx context.Context) error {
 }
 
 const ForgetSubscriber = `-- name: ForgetSubscriber :exec
-WITH owed AS (
+WITH locked AS (
+    SELECT FROM events.outbox e
+    WHERE e.id = ANY (ARRAY(
+        SELECT w.outbox_id FROM events.outbox_owed w WHERE w.subscriber = $1::text
+    )) AND COALESCE(e.published_at, 'infinity') = 'infinity'
+    ORDER BY e.id
+    FOR NO KEY UPDATE
+),
+owed AS (
     DELETE FROM events.outbox_owed o
-    WHERE o.subscriber = $1::text
+    WHERE o.subscriber = $1::text AND (SELECT count(*) FROM locked) >= 0
+    RETURNING o.outbox_id
 ),
 receipts AS (
     DELETE FROM events.outbox_receipt r
     WHERE r.subscriber = $1::text
 )
 DELETE FROM events.outbox_subscriber s
-WHERE s.name = $1::text
+WHERE s.name = $1::text AND (SELECT count(*) FROM owed) >= 0
 `
 
-// Deletes a subscriber with its owed rows and receipts. A foreign key deletes its bits.
+// Deletes a subscriber with its owed rows and receipts. A foreign key deletes its bits. It locks
+// the events first, as LockEvents does.
 func (q *Queries) ForgetSubscriber(ctx context.Context, name string) error {
 	_, err := q.db.Exec(ctx, ForgetSubscriber, name)
 	return err
@@ -69,7 +79,7 @@ undelivered AS (
         )
     UNION ALL
     -- Unmarked events.
-    SELECT e.id, s.group_name = '' AND (e.next_retry_at = 'infinity') IS TRUE
+    SELECT e.id, s.since = 'infinity' AND (e.next_retry_at = 'infinity') IS TRUE
     FROM events.outbox_subscriber s
     CROSS JOIN LATERAL events.outbox_unmarked(
         s.name,
@@ -90,23 +100,6 @@ undelivered AS (
             WHERE x.outbox_id = e.id
                 AND x.subscriber = s.name
         )
-        -- If the unnamed group remains, an event counts only where the subscriber lags: it occurred
-        -- before the subscriber went missing or, if the subscriber is not missing, another
-        -- subscriber has marked it.
-        AND (
-            $3::boolean
-            OR s.group_name <> ''
-            OR COALESCE(
-                e.occurred_at < s.missing_since,
-                EXISTS (
-                    SELECT FROM events.outbox_subscriber o
-                    JOIN events.outbox_mark m
-                        ON m.subscriber = o.name
-                        AND m.block = e.id >> 10
-                    WHERE get_bit(m.bits, (e.id & 1023)::int) = 1
-                )
-            )
-        )
 )
 SELECT
     count(DISTINCT k.id) FILTER (WHERE NOT k.dead) AS events,
@@ -116,9 +109,8 @@ FROM undelivered k
 `
 
 type LossOfParams struct {
-	WithIds    bool
-	Names      []string
-	WholeGroup bool
+	WithIds bool
+	Names   []string
 }
 
 type LossOfRow struct {
@@ -128,11 +120,11 @@ type LossOfRow struct {
 }
 
 // Counts the undelivered events and the dead letters that are lost if the given subscribers are
-// removed. Set whole_group if their entire group is being removed, and with_ids to list the events.
+// removed. Set with_ids to list the events.
 // rule:pending
 // undelivered: the events that the subscribers have not received, from three sources.
 func (q *Queries) LossOf(ctx context.Context, arg LossOfParams) (LossOfRow, error) {
-	row := q.db.QueryRow(ctx, LossOf, arg.WithIds, arg.Names, arg.WholeGroup)
+	row := q.db.QueryRow(ctx, LossOf, arg.WithIds, arg.Names)
 	var i LossOfRow
 	err := row.Scan(&i.Events, &i.Dead, &i.Ids)
 	return i, err

@@ -16,55 +16,40 @@ const FetchByID = `-- name: FetchByID :many
 SELECT
     page.id, page.aggregate_type, page.aggregate_id, page.event_type,
     CASE
-        WHEN page.state = 0
-            AND page.bytes_before < $1::bigint
-            AND (
-                NOT $2::boolean
-                OR page.event_type LIKE ANY ($3::text[])
-            )
+        WHEN page.bytes_before < $1::bigint
+            AND page.event_type LIKE ANY ($2::text[])
         THEN page.payload
     END::jsonb AS payload,
-    page.occurred_at, page.retry_count, page.state, page.published_at,
+    page.occurred_at, page.published_at,
     (
         SELECT array_agg(s.name)
-        FROM unnest($4::text[]) AS s (name)
-        WHERE $5::boolean
-            AND page.state = 0
+        FROM unnest($3::text[]) AS s (name)
+        WHERE $4::boolean
             AND EXISTS (
                 SELECT FROM events.outbox_blockers(
-                    s.name,
-                    $2::boolean,
-                    page.aggregate_type, page.aggregate_id, page.id
+                    s.name, true, page.aggregate_type, page.aggregate_id, page.id
                 )
             )
     )::text[] AS blocked,
     (
         SELECT array_agg(s.name)
-        FROM unnest($4::text[]) AS s (name)
+        FROM unnest($3::text[]) AS s (name)
         WHERE EXISTS (SELECT FROM events.outbox_bit(s.name, page.id))
     )::text[] AS marked
 FROM (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
-        o.retry_count, o.published_at,
-        CASE
-            WHEN o.next_retry_at IS NULL OR $2::boolean THEN 0
-            WHEN o.next_retry_at <= now() THEN 1
-            WHEN o.next_retry_at < 'infinity' THEN 2
-            ELSE 3
-        END::int AS state,
+        o.published_at,
         sum(pg_column_size(o.payload)) OVER (ORDER BY o.id ROWS UNBOUNDED PRECEDING)
             - pg_column_size(o.payload) AS bytes_before
     FROM events.outbox o
-    WHERE o.id = ANY ($6::bigint[])
-        AND (o.published_at IS NULL OR $2::boolean)
+    WHERE o.id = ANY ($5::bigint[])
 ) page
 ORDER BY page.id
 `
 
 type FetchByIDParams struct {
 	MaxBytes    int64
-	Named       bool
 	Patterns    []string
 	Subscribers []string
 	HoldBack    bool
@@ -78,8 +63,6 @@ type FetchByIDRow struct {
 	EventType     string
 	Payload       []byte
 	OccurredAt    pgtype.Timestamptz
-	RetryCount    int32
-	State         int32
 	PublishedAt   pgtype.Timestamptz
 	Blocked       []string
 	Marked        []string
@@ -91,7 +74,6 @@ type FetchByIDRow struct {
 func (q *Queries) FetchByID(ctx context.Context, arg FetchByIDParams) ([]FetchByIDRow, error) {
 	rows, err := q.db.Query(ctx, FetchByID,
 		arg.MaxBytes,
-		arg.Named,
 		arg.Patterns,
 		arg.Subscribers,
 		arg.HoldBack,
@@ -111,8 +93,6 @@ func (q *Queries) FetchByID(ctx context.Context, arg FetchByIDParams) ([]FetchBy
 			&i.EventType,
 			&i.Payload,
 			&i.OccurredAt,
-			&i.RetryCount,
-			&i.State,
 			&i.PublishedAt,
 			&i.Blocked,
 			&i.Marked,
@@ -141,52 +121,33 @@ const FetchDue = `-- name: FetchDue :many
             row_number() OVER w AS nth,
             lead(page.id) OVER w IS NULL AS is_last
         FROM (
-            (
-                SELECT d.id, d.aggregate_type, d.aggregate_id, d.next_retry_at, false AS replayed
-                FROM events.outbox d
-                WHERE NOT $2::boolean
-                    AND d.published_at IS NULL
-                    AND d.next_retry_at IS NOT NULL
-                    AND d.next_retry_at <= now()
-                    AND d.next_retry_at >= $3::timestamptz
-                    AND (d.next_retry_at, d.id)
-                        > ($3::timestamptz, $4::bigint)
-                ORDER BY d.next_retry_at, d.id
-                LIMIT $1::bigint
-            )
-            UNION ALL
-            (
-                SELECT
-                    d.outbox_id, d.aggregate_type, d.aggregate_id, d.next_retry_at,
-                    d.retry_count = 0 AND d.last_error IS NULL
-                FROM events.outbox_owed d
-                WHERE d.subscriber = $5::text
-                    AND d.next_retry_at <= now()
-                    AND (d.next_retry_at, d.outbox_id)
-                        > ($3::timestamptz, $4::bigint)
-                ORDER BY d.next_retry_at, d.outbox_id
-                LIMIT $1::bigint
-            )
-            ORDER BY next_retry_at, id
-            LIMIT $1::bigint
+            SELECT
+                d.outbox_id AS id, d.aggregate_type, d.aggregate_id, d.next_retry_at,
+                d.retry_count = 0 AND d.last_error IS NULL AS replayed
+            FROM events.outbox_owed d
+            WHERE d.subscriber = $1::text
+                AND d.next_retry_at <= now()
+                AND (d.next_retry_at, d.outbox_id)
+                    > ($2::timestamptz, $3::bigint)
+            ORDER BY d.next_retry_at, d.outbox_id
+            LIMIT $4::bigint
         ) page
         WINDOW w AS (ROWS CURRENT ROW)
     ) due
     WHERE CASE
-        WHEN $6::boolean THEN due.is_last OR NOT due.replayed
-        WHEN due.is_last OR (due.next_retry_at <= $7::timestamptz) IS NOT TRUE
+        WHEN $5::boolean THEN due.is_last OR NOT due.replayed
+        WHEN due.is_last OR (due.next_retry_at <= $6::timestamptz) IS NOT TRUE
         THEN true
-        WHEN ($8::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 1
-            OR due.id <@ (SELECT $9::text::int8multirange)
+        WHEN ($7::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 1
+            OR due.id <@ (SELECT $8::text::int8multirange)
             OR due.id <@ (
-                (SELECT jsonb_object($10::text[]))
+                (SELECT jsonb_object($9::text[]))
                     ->> (due.aggregate_id::text || due.aggregate_type)
             )::int8range
         THEN false
-        ELSE NOT $11::boolean OR NOT EXISTS (
+        ELSE NOT $10::boolean OR NOT EXISTS (
             SELECT FROM events.outbox_blockers(
-                $5::text,
-                $2::boolean,
+                $1::text, true,
                 due.aggregate_type, due.aggregate_id,
                 GREATEST(due.id, -9223372036854775807) - 1
             )
@@ -212,48 +173,21 @@ SELECT
         FROM (
             SELECT
                 v.next_retry_at AS at,
-                ($8::bigint >> (uuid_hash(v.aggregate_id) & 63)) & 1 = 0 AS mine
-            FROM (
-                (
-                    SELECT w.next_retry_at, w.aggregate_id
-                    FROM events.outbox w
-                    WHERE NOT $2::boolean
-                        AND w.published_at IS NULL
-                        AND w.next_retry_at > now()
-                        AND w.next_retry_at < 'infinity'
-                    ORDER BY w.next_retry_at
-                    LIMIT 100
-                )
-                UNION ALL
-                (
-                    SELECT w.next_retry_at, w.aggregate_id
-                    FROM events.outbox_owed w
-                    WHERE w.subscriber = $5::text
-                        AND w.next_retry_at > now()
-                        AND w.next_retry_at < 'infinity'
-                    ORDER BY w.next_retry_at
-                    LIMIT 100
-                )
-            ) v
+                ($7::bigint >> (uuid_hash(v.aggregate_id) & 63)) & 1 = 0 AS mine
+            FROM events.outbox_owed v
+            WHERE v.subscriber = $1::text
+                AND v.next_retry_at > now()
+                AND v.next_retry_at < 'infinity'
             ORDER BY v.next_retry_at
-            LIMIT CASE $8::bigint WHEN 0 THEN 1 ELSE 100 END
+            LIMIT CASE $7::bigint WHEN 0 THEN 1 ELSE 100 END
         ) upcoming
         HAVING count(*) > 0
     ),
     COALESCE(
         (
             SELECT true
-            FROM events.outbox x
-            WHERE NOT $2::boolean
-                AND x.published_at IS NULL
-                AND x.next_retry_at >= 'infinity'
-            ORDER BY x.next_retry_at DESC
-            LIMIT 1
-        ),
-        (
-            SELECT true
             FROM events.outbox_owed x
-            WHERE x.subscriber = $5::text
+            WHERE x.subscriber = $1::text
                 AND x.next_retry_at >= 'infinity'
             ORDER BY x.next_retry_at DESC
             LIMIT 1
@@ -264,11 +198,10 @@ SELECT
 `
 
 type FetchDueParams struct {
-	PageSize    int64
-	Named       bool
+	Subscriber  string
 	AfterTime   pgtype.Timestamptz
 	AfterID     int64
-	Subscriber  string
+	PageSize    int64
 	SkipReplays bool
 	SeenUntil   pgtype.Timestamptz
 	Others      int64
@@ -302,14 +235,13 @@ type FetchDueRow struct {
 //	            retry is waiting.
 //	dead        Whether the subscriber has dead letters.
 //
-// Indexes: outbox_retry_due_idx, outbox_owed_due_idx.
+// Index: outbox_owed_due_idx.
 func (q *Queries) FetchDue(ctx context.Context, arg FetchDueParams) ([]FetchDueRow, error) {
 	rows, err := q.db.Query(ctx, FetchDue,
-		arg.PageSize,
-		arg.Named,
+		arg.Subscriber,
 		arg.AfterTime,
 		arg.AfterID,
-		arg.Subscriber,
+		arg.PageSize,
 		arg.SkipReplays,
 		arg.SeenUntil,
 		arg.Others,
@@ -348,30 +280,24 @@ const FetchNew = `-- name: FetchNew :many
 SELECT
     o.id, o.aggregate_type, o.aggregate_id, o.event_type,
     CASE
-        WHEN o.next_retry_at IS NULL
-            AND pg_column_size(o.payload) <= $1::bigint
+        WHEN pg_column_size(o.payload) <= $1::bigint
             AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+            AND o.event_type LIKE ANY ($3::text[])
         THEN o.payload
     END::jsonb AS payload,
-    o.occurred_at, o.retry_count,
-    CASE
-        WHEN ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
-        WHEN o.next_retry_at IS NULL THEN 0
-        WHEN o.next_retry_at <= now() THEN 1
-        WHEN o.next_retry_at < 'infinity' THEN 2
-        ELSE 3
-    END::int AS state,
+    o.occurred_at,
+    ((($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 4)::int AS state,
     o.published_at
 FROM events.outbox o
-WHERE o.published_at IS NULL
-    AND o.id > $3::bigint
+WHERE o.id > $4::bigint
 ORDER BY o.id
-LIMIT $4::bigint
+LIMIT $5::bigint
 `
 
 type FetchNewParams struct {
 	RowBytes int64
 	Others   int64
+	Patterns []string
 	Cursor   int64
 	PageSize int64
 }
@@ -383,7 +309,6 @@ type FetchNewRow struct {
 	EventType     string
 	Payload       []byte
 	OccurredAt    pgtype.Timestamptz
-	RetryCount    int32
 	State         int32
 	PublishedAt   pgtype.Timestamptz
 }
@@ -391,11 +316,12 @@ type FetchNewRow struct {
 // Returns the events after the cursor, in id order. The loop uses it when there are no gaps and no
 // event can be blocked, as is usual for an idle worker. It is 85 microseconds faster than
 // FetchPage.
-// Index: outbox_unpublished_idx.
+// Index: outbox_pkey.
 func (q *Queries) FetchNew(ctx context.Context, arg FetchNewParams) ([]FetchNewRow, error) {
 	rows, err := q.db.Query(ctx, FetchNew,
 		arg.RowBytes,
 		arg.Others,
+		arg.Patterns,
 		arg.Cursor,
 		arg.PageSize,
 	)
@@ -413,7 +339,6 @@ func (q *Queries) FetchNew(ctx context.Context, arg FetchNewParams) ([]FetchNewR
 			&i.EventType,
 			&i.Payload,
 			&i.OccurredAt,
-			&i.RetryCount,
 			&i.State,
 			&i.PublishedAt,
 		); err != nil {
@@ -431,111 +356,13 @@ const FetchNewAndLate = `-- name: FetchNewAndLate :many
 SELECT
     o.id, o.aggregate_type, o.aggregate_id, o.event_type,
     CASE
-        WHEN o.next_retry_at IS NULL
-            AND pg_column_size(o.payload) <= $1::bigint
-            AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
-        THEN o.payload
-    END::jsonb AS payload,
-    o.occurred_at, o.retry_count,
-    CASE
-        WHEN ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
-        WHEN o.next_retry_at IS NULL THEN 0
-        WHEN o.next_retry_at <= now() THEN 1
-        WHEN o.next_retry_at < 'infinity' THEN 2
-        ELSE 3
-    END::int AS state,
-    o.published_at
-FROM (
-    (
-        SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at
-        FROM events.outbox l
-        WHERE l.published_at IS NULL
-            AND l.id = ANY ($3::bigint[])
-        ORDER BY l.id
-    )
-    UNION ALL
-    (
-        SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at
-        FROM events.outbox n
-        WHERE n.published_at IS NULL
-            AND n.id > $4::bigint
-        ORDER BY n.id
-        LIMIT $5::bigint
-    )
-) o
-`
-
-type FetchNewAndLateParams struct {
-	RowBytes int64
-	Others   int64
-	LateIds  []int64
-	Cursor   int64
-	PageSize int64
-}
-
-type FetchNewAndLateRow struct {
-	ID            int64
-	AggregateType string
-	AggregateID   uuid.UUID
-	EventType     string
-	Payload       []byte
-	OccurredAt    pgtype.Timestamptz
-	RetryCount    int32
-	State         int32
-	PublishedAt   pgtype.Timestamptz
-}
-
-// Like FetchNew, but first returns the events that have appeared at late_ids, the ids in the gaps.
-// A worker under load thus needs no extra statement for late commits.
-// Index: outbox_unpublished_idx.
-func (q *Queries) FetchNewAndLate(ctx context.Context, arg FetchNewAndLateParams) ([]FetchNewAndLateRow, error) {
-	rows, err := q.db.Query(ctx, FetchNewAndLate,
-		arg.RowBytes,
-		arg.Others,
-		arg.LateIds,
-		arg.Cursor,
-		arg.PageSize,
-	)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []FetchNewAndLateRow{}
-	for rows.Next() {
-		var i FetchNewAndLateRow
-		if err := rows.Scan(
-			&i.ID,
-			&i.AggregateType,
-			&i.AggregateID,
-			&i.EventType,
-			&i.Payload,
-			&i.OccurredAt,
-			&i.RetryCount,
-			&i.State,
-			&i.PublishedAt,
-		); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const FetchNewAndLateOfGroup = `-- name: FetchNewAndLateOfGroup :many
-SELECT
-    o.id, o.aggregate_type, o.aggregate_id, o.event_type,
-    CASE
         WHEN pg_column_size(o.payload) <= $1::bigint
             AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
             AND o.event_type LIKE ANY ($3::text[])
         THEN o.payload
     END::jsonb AS payload,
     o.occurred_at,
-    0::int AS retry_count,
-    ((($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
+    ((($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 4)::int AS state,
     o.published_at
 FROM (
     (
@@ -555,7 +382,7 @@ FROM (
 ) o
 `
 
-type FetchNewAndLateOfGroupParams struct {
+type FetchNewAndLateParams struct {
 	RowBytes int64
 	Others   int64
 	Patterns []string
@@ -564,22 +391,22 @@ type FetchNewAndLateOfGroupParams struct {
 	PageSize int64
 }
 
-type FetchNewAndLateOfGroupRow struct {
+type FetchNewAndLateRow struct {
 	ID            int64
 	AggregateType string
 	AggregateID   uuid.UUID
 	EventType     string
 	Payload       []byte
 	OccurredAt    pgtype.Timestamptz
-	RetryCount    int32
 	State         int32
 	PublishedAt   pgtype.Timestamptz
 }
 
-// Like FetchNewAndLate, for a named group.
+// Like FetchNew, but first returns the events that have appeared at late_ids, the ids in the gaps.
+// A worker under load thus needs no extra statement for late commits.
 // Index: outbox_pkey.
-func (q *Queries) FetchNewAndLateOfGroup(ctx context.Context, arg FetchNewAndLateOfGroupParams) ([]FetchNewAndLateOfGroupRow, error) {
-	rows, err := q.db.Query(ctx, FetchNewAndLateOfGroup,
+func (q *Queries) FetchNewAndLate(ctx context.Context, arg FetchNewAndLateParams) ([]FetchNewAndLateRow, error) {
+	rows, err := q.db.Query(ctx, FetchNewAndLate,
 		arg.RowBytes,
 		arg.Others,
 		arg.Patterns,
@@ -591,9 +418,9 @@ func (q *Queries) FetchNewAndLateOfGroup(ctx context.Context, arg FetchNewAndLat
 		return nil, err
 	}
 	defer rows.Close()
-	items := []FetchNewAndLateOfGroupRow{}
+	items := []FetchNewAndLateRow{}
 	for rows.Next() {
-		var i FetchNewAndLateOfGroupRow
+		var i FetchNewAndLateRow
 		if err := rows.Scan(
 			&i.ID,
 			&i.AggregateType,
@@ -601,84 +428,6 @@ func (q *Queries) FetchNewAndLateOfGroup(ctx context.Context, arg FetchNewAndLat
 			&i.EventType,
 			&i.Payload,
 			&i.OccurredAt,
-			&i.RetryCount,
-			&i.State,
-			&i.PublishedAt,
-		); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const FetchNewOfGroup = `-- name: FetchNewOfGroup :many
-SELECT
-    o.id, o.aggregate_type, o.aggregate_id, o.event_type,
-    CASE
-        WHEN pg_column_size(o.payload) <= $1::bigint
-            AND ($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
-            AND o.event_type LIKE ANY ($3::text[])
-        THEN o.payload
-    END::jsonb AS payload,
-    o.occurred_at,
-    0::int AS retry_count,
-    ((($2::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
-    o.published_at
-FROM events.outbox o
-WHERE o.id > $4::bigint
-ORDER BY o.id
-LIMIT $5::bigint
-`
-
-type FetchNewOfGroupParams struct {
-	RowBytes int64
-	Others   int64
-	Patterns []string
-	Cursor   int64
-	PageSize int64
-}
-
-type FetchNewOfGroupRow struct {
-	ID            int64
-	AggregateType string
-	AggregateID   uuid.UUID
-	EventType     string
-	Payload       []byte
-	OccurredAt    pgtype.Timestamptz
-	RetryCount    int32
-	State         int32
-	PublishedAt   pgtype.Timestamptz
-}
-
-// Like FetchNew, for a named group. The state is 0 or 5.
-// Index: outbox_pkey.
-func (q *Queries) FetchNewOfGroup(ctx context.Context, arg FetchNewOfGroupParams) ([]FetchNewOfGroupRow, error) {
-	rows, err := q.db.Query(ctx, FetchNewOfGroup,
-		arg.RowBytes,
-		arg.Others,
-		arg.Patterns,
-		arg.Cursor,
-		arg.PageSize,
-	)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []FetchNewOfGroupRow{}
-	for rows.Next() {
-		var i FetchNewOfGroupRow
-		if err := rows.Scan(
-			&i.ID,
-			&i.AggregateType,
-			&i.AggregateID,
-			&i.EventType,
-			&i.Payload,
-			&i.OccurredAt,
-			&i.RetryCount,
 			&i.State,
 			&i.PublishedAt,
 		); err != nil {
@@ -700,7 +449,6 @@ SELECT
     ''::text AS event_type,
     NULL::jsonb AS payload,
     NULL::timestamptz AS occurred_at,
-    0::int AS retry_count,
     0::int AS state,
     NULL::timestamptz AS published_at,
     NULL::text[] AS blocked,
@@ -712,103 +460,64 @@ SELECT
                 unnest($2::bigint[]) AS last_id
         ) span
         CROSS JOIN LATERAL (
-            (
-                SELECT i.id, i.aggregate_id
-                FROM events.outbox i
-                WHERE NOT $3::boolean
-                    AND i.published_at IS NULL
-                    AND i.id >= span.first_id
-                    AND i.id <= span.last_id
-                ORDER BY i.id
-                OFFSET 0
-            )
-            UNION ALL
-            (
-                SELECT i.id, i.aggregate_id
-                FROM events.outbox i
-                WHERE $3::boolean
-                    AND i.id >= span.first_id
-                    AND i.id <= span.last_id
-                ORDER BY i.id
-                OFFSET 0
-            )
+            SELECT i.id, i.aggregate_id
+            FROM events.outbox i
+            WHERE i.id >= span.first_id
+                AND i.id <= span.last_id
+            ORDER BY i.id
+            OFFSET 0
         ) late
-        WHERE ($4::bigint >> (uuid_hash(late.aggregate_id) & 63)) & 1 = 0
+        WHERE ($3::bigint >> (uuid_hash(late.aggregate_id) & 63)) & 1 = 0
     )::bigint[] AS below
 UNION ALL
 SELECT
     page.id, page.aggregate_type, page.aggregate_id, page.event_type,
     CASE
         WHEN page.state = 0
-            AND cardinality(page.blocked) IS DISTINCT FROM $5::int
-            AND pg_column_size(page.payload) <= $6::bigint
-            AND (
-                NOT $3::boolean
-                OR page.event_type LIKE ANY ($7::text[])
-            )
+            AND cardinality(page.blocked) IS DISTINCT FROM $4::int
+            AND pg_column_size(page.payload) <= $5::bigint
+            AND page.event_type LIKE ANY ($6::text[])
         THEN page.payload
     END,
-    page.occurred_at, page.retry_count, page.state, page.published_at, page.blocked, NULL
+    page.occurred_at, page.state, page.published_at, page.blocked, NULL
 FROM (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
-        o.retry_count, o.published_at,
+        o.published_at,
+        ((($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 4)::int AS state,
         CASE
-            WHEN ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
-            WHEN o.next_retry_at IS NULL OR $3::boolean THEN 0
-            WHEN o.next_retry_at <= now() THEN 1
-            WHEN o.next_retry_at < 'infinity' THEN 2
-            ELSE 3
-        END AS state,
-        CASE
-            WHEN cardinality($8::text[]) > 0
-                AND (o.next_retry_at IS NULL OR $3::boolean)
-                AND ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+            WHEN cardinality($7::text[]) > 0
+                AND ($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
             THEN (
                 SELECT array_agg(s.name)
-                FROM unnest($8::text[]) AS s (name)
+                FROM unnest($7::text[]) AS s (name)
                 WHERE EXISTS (
                     SELECT FROM events.outbox_blockers(
-                        s.name, $3::boolean, o.aggregate_type, o.aggregate_id, o.id
+                        s.name, true, o.aggregate_type, o.aggregate_id, o.id
                     )
                 )
             )
         END::text[] AS blocked
     FROM (
         SELECT
-            unnest($9::bigint[]) AS first_id,
-            unnest($10::bigint[]) AS last_id
+            unnest($8::bigint[]) AS first_id,
+            unnest($9::bigint[]) AS last_id
     ) span
     CROSS JOIN LATERAL (
-        (
-            SELECT i.id, i.aggregate_type, i.aggregate_id, i.event_type, i.payload, i.occurred_at, i.published_at, i.retry_count, i.last_error, i.next_retry_at
-            FROM events.outbox i
-            WHERE NOT $3::boolean
-                AND i.published_at IS NULL
-                AND i.id >= span.first_id
-                AND i.id <= span.last_id
-            ORDER BY i.id
-            OFFSET 0
-        )
-        UNION ALL
-        (
-            SELECT i.id, i.aggregate_type, i.aggregate_id, i.event_type, i.payload, i.occurred_at, i.published_at, i.retry_count, i.last_error, i.next_retry_at
-            FROM events.outbox i
-            WHERE $3::boolean
-                AND i.id >= span.first_id
-                AND i.id <= span.last_id
-            ORDER BY i.id
-            OFFSET 0
-        )
+        SELECT i.id, i.aggregate_type, i.aggregate_id, i.event_type, i.payload, i.occurred_at, i.published_at, i.retry_count, i.last_error, i.next_retry_at
+        FROM events.outbox i
+        WHERE i.id >= span.first_id
+            AND i.id <= span.last_id
+        ORDER BY i.id
+        OFFSET 0
     ) o
-    LIMIT $11::bigint
+    LIMIT $10::bigint
 ) page
 `
 
 type FetchPageParams struct {
 	GapsFrom  []int64
 	GapsTo    []int64
-	Named     bool
 	Others    int64
 	Readers   int32
 	RowBytes  int64
@@ -826,7 +535,6 @@ type FetchPageRow struct {
 	EventType     string
 	Payload       []byte
 	OccurredAt    pgtype.Timestamptz
-	RetryCount    int32
 	State         int32
 	PublishedAt   pgtype.Timestamptz
 	Blocked       []string
@@ -841,12 +549,11 @@ type FetchPageRow struct {
 // This statement adds directly to delivery latency, so it computes nothing else. When measured, a
 // running sum of payload sizes took 60 of its 300 microseconds, and reading the id sequence took
 // 45.
-// Index: outbox_unpublished_idx or outbox_pkey.
+// Index: outbox_pkey.
 func (q *Queries) FetchPage(ctx context.Context, arg FetchPageParams) ([]FetchPageRow, error) {
 	rows, err := q.db.Query(ctx, FetchPage,
 		arg.GapsFrom,
 		arg.GapsTo,
-		arg.Named,
 		arg.Others,
 		arg.Readers,
 		arg.RowBytes,
@@ -870,7 +577,6 @@ func (q *Queries) FetchPage(ctx context.Context, arg FetchPageParams) ([]FetchPa
 			&i.EventType,
 			&i.Payload,
 			&i.OccurredAt,
-			&i.RetryCount,
 			&i.State,
 			&i.PublishedAt,
 			&i.Blocked,
@@ -893,163 +599,15 @@ SELECT
         WHEN page.state = 0
             AND cardinality(page.blocked) IS DISTINCT FROM $1::int
             AND pg_column_size(page.payload) <= $2::bigint
-        THEN page.payload
-    END::jsonb AS payload,
-    page.occurred_at, page.retry_count, page.state, page.published_at, page.blocked
-FROM (
-    SELECT
-        o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
-        o.retry_count, o.published_at,
-        CASE
-            WHEN ($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 1 THEN 5
-            WHEN o.next_retry_at IS NULL THEN 0
-            WHEN o.next_retry_at <= now() THEN 1
-            WHEN o.next_retry_at < 'infinity' THEN 2
-            ELSE 3
-        END::int AS state,
-        CASE
-            WHEN cardinality($4::text[]) > 0
-                AND o.next_retry_at IS NULL
-                AND ($3::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
-                AND (
-                    cardinality($4::text[]) = 1
-                    OR EXISTS (
-                        SELECT FROM events.outbox_owed w
-                        WHERE w.aggregate_type = ANY (ARRAY[o.aggregate_type])
-                            AND w.aggregate_id = o.aggregate_id
-                            AND w.next_retry_at < 'infinity'
-                        ORDER BY w.aggregate_type
-                        OFFSET 0
-                    )
-                    OR EXISTS (
-                        SELECT FROM events.outbox e
-                        WHERE e.aggregate_type = ANY (ARRAY[o.aggregate_type])
-                            AND e.aggregate_id = o.aggregate_id
-                            AND e.published_at IS NULL
-                            AND e.next_retry_at < 'infinity'
-                        ORDER BY e.aggregate_type, e.id
-                        OFFSET 0
-                    )
-                )
-            THEN NULLIF(ARRAY(
-                SELECT s.name
-                FROM (SELECT unnest($4::text[]) AS name) s
-                WHERE EXISTS (
-                    SELECT FROM events.outbox_blockers(
-                        s.name, false, o.aggregate_type, o.aggregate_id, o.id
-                    )
-                )
-            ), '{}')
-        END::text[] AS blocked
-    FROM (
-        (
-            SELECT l.id, l.aggregate_type, l.aggregate_id, l.event_type, l.payload, l.occurred_at, l.published_at, l.retry_count, l.last_error, l.next_retry_at
-            FROM events.outbox l
-            WHERE l.published_at IS NULL
-                AND l.id = ANY ($5::bigint[])
-            ORDER BY l.id
-        )
-        UNION ALL
-        (
-            SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.occurred_at, n.published_at, n.retry_count, n.last_error, n.next_retry_at
-            FROM events.outbox n
-            WHERE n.published_at IS NULL
-                AND n.id > $6::bigint
-            ORDER BY n.id
-            LIMIT $7::bigint
-        )
-    ) o
-    OFFSET 0
-) page
-`
-
-type FetchTailParams struct {
-	Readers   int32
-	RowBytes  int64
-	Others    int64
-	Blockable []string
-	LateIds   []int64
-	Cursor    int64
-	PageSize  int64
-}
-
-type FetchTailRow struct {
-	ID            int64
-	AggregateType string
-	AggregateID   uuid.UUID
-	EventType     string
-	Payload       []byte
-	OccurredAt    pgtype.Timestamptz
-	RetryCount    int32
-	State         int32
-	PublishedAt   pgtype.Timestamptz
-	Blocked       []string
-}
-
-// Like FetchNewAndLate, with the column `blocked`. The loop uses it while events are in retry. It
-// is a separate query because the server sets up the lookups for `blocked` on every execution, even
-// if there are no rows. It is still cheaper than FetchPage.
-//
-// Most aggregates are blocked for no subscriber. If several are blockable, the query checks that
-// first, instead of making a lookup for each.
-// Index: outbox_unpublished_idx.
-func (q *Queries) FetchTail(ctx context.Context, arg FetchTailParams) ([]FetchTailRow, error) {
-	rows, err := q.db.Query(ctx, FetchTail,
-		arg.Readers,
-		arg.RowBytes,
-		arg.Others,
-		arg.Blockable,
-		arg.LateIds,
-		arg.Cursor,
-		arg.PageSize,
-	)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []FetchTailRow{}
-	for rows.Next() {
-		var i FetchTailRow
-		if err := rows.Scan(
-			&i.ID,
-			&i.AggregateType,
-			&i.AggregateID,
-			&i.EventType,
-			&i.Payload,
-			&i.OccurredAt,
-			&i.RetryCount,
-			&i.State,
-			&i.PublishedAt,
-			&i.Blocked,
-		); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const FetchTailOfGroup = `-- name: FetchTailOfGroup :many
-SELECT
-    page.id, page.aggregate_type, page.aggregate_id, page.event_type,
-    CASE
-        WHEN page.state = 0
-            AND cardinality(page.blocked) IS DISTINCT FROM $1::int
-            AND pg_column_size(page.payload) <= $2::bigint
             AND page.event_type LIKE ANY ($3::text[])
         THEN page.payload
     END::jsonb AS payload,
-    page.occurred_at,
-    0::int AS retry_count,
-    page.state, page.published_at, page.blocked
+    page.occurred_at, page.state, page.published_at, page.blocked
 FROM (
     SELECT
         o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.occurred_at,
         o.published_at,
-        ((($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 5)::int AS state,
+        ((($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1) * 4)::int AS state,
         CASE
             WHEN cardinality($5::text[]) > 0
                 AND ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
@@ -1094,7 +652,7 @@ FROM (
 ) page
 `
 
-type FetchTailOfGroupParams struct {
+type FetchTailParams struct {
 	Readers   int32
 	RowBytes  int64
 	Patterns  []string
@@ -1105,23 +663,27 @@ type FetchTailOfGroupParams struct {
 	PageSize  int64
 }
 
-type FetchTailOfGroupRow struct {
+type FetchTailRow struct {
 	ID            int64
 	AggregateType string
 	AggregateID   uuid.UUID
 	EventType     string
 	Payload       []byte
 	OccurredAt    pgtype.Timestamptz
-	RetryCount    int32
 	State         int32
 	PublishedAt   pgtype.Timestamptz
 	Blocked       []string
 }
 
-// Like FetchTail, for a named group.
+// Like FetchNewAndLate, with the column `blocked`. The loop uses it while events are in retry. It
+// is a separate query because the server sets up the lookups for `blocked` on every execution, even
+// if there are no rows. It is still cheaper than FetchPage.
+//
+// Most aggregates are blocked for no subscriber. If several are blockable, the query checks that
+// first, instead of making a lookup for each.
 // Index: outbox_pkey.
-func (q *Queries) FetchTailOfGroup(ctx context.Context, arg FetchTailOfGroupParams) ([]FetchTailOfGroupRow, error) {
-	rows, err := q.db.Query(ctx, FetchTailOfGroup,
+func (q *Queries) FetchTail(ctx context.Context, arg FetchTailParams) ([]FetchTailRow, error) {
+	rows, err := q.db.Query(ctx, FetchTail,
 		arg.Readers,
 		arg.RowBytes,
 		arg.Patterns,
@@ -1135,9 +697,9 @@ func (q *Queries) FetchTailOfGroup(ctx context.Context, arg FetchTailOfGroupPara
 		return nil, err
 	}
 	defer rows.Close()
-	items := []FetchTailOfGroupRow{}
+	items := []FetchTailRow{}
 	for rows.Next() {
-		var i FetchTailOfGroupRow
+		var i FetchTailRow
 		if err := rows.Scan(
 			&i.ID,
 			&i.AggregateType,
@@ -1145,7 +707,6 @@ func (q *Queries) FetchTailOfGroup(ctx context.Context, arg FetchTailOfGroupPara
 			&i.EventType,
 			&i.Payload,
 			&i.OccurredAt,
-			&i.RetryCount,
 			&i.State,
 			&i.PublishedAt,
 			&i.Blocked,
@@ -1181,10 +742,7 @@ SELECT
     CASE
         WHEN refill.state < 2
             AND refill.bytes_before < $1::bigint
-            AND (
-                NOT $2::boolean
-                OR refill.event_type LIKE ANY ($3::text[])
-            )
+            AND refill.event_type LIKE ANY ($2::text[])
         THEN refill.payload
     END::jsonb AS payload
 FROM (
@@ -1195,12 +753,11 @@ FROM (
         COALESCE((
             SELECT earlier.event_id
             FROM events.outbox_blockers(
-                $4::text,
-                $2::boolean,
+                $3::text, true,
                 request.aggregate_type, request.aggregate_id,
                 GREATEST(request.from_id, -9223372036854775807) - 1
             ) AS earlier (event_id, replayed)
-            WHERE $5::boolean
+            WHERE $4::boolean
             LIMIT 1
         ), request.from_id)::bigint AS blocker,
         COALESCE((
@@ -1210,11 +767,10 @@ FROM (
                     THEN blocker.event_id
                 END
             FROM events.outbox_blockers(
-                $4::text,
-                $2::boolean,
+                $3::text, true,
                 request.aggregate_type, request.aggregate_id, 9223372036854775807
             ) AS blocker (event_id, replayed)
-            WHERE $5::boolean
+            WHERE $4::boolean
             LIMIT 1
         ), 9223372036854775807) AS to_id,
         (
@@ -1222,7 +778,7 @@ FROM (
             FROM events.outbox_owed owed_row
             WHERE owed_row.aggregate_type = ANY (ARRAY[request.aggregate_type])
                 AND owed_row.aggregate_id = request.aggregate_id
-                AND owed_row.subscriber = $4::text
+                AND owed_row.subscriber = $3::text
                 AND owed_row.next_retry_at < 'infinity'
                 AND owed_row.outbox_id >= request.from_id
             ORDER BY owed_row.aggregate_type, owed_row.outbox_id
@@ -1231,16 +787,16 @@ FROM (
         (
             SELECT m.block
             FROM events.outbox_mark m
-            WHERE m.subscriber = $4::text
+            WHERE m.subscriber = $3::text
             ORDER BY m.block DESC
             LIMIT 1
         ) AS last_block
     FROM (
         SELECT
-            generate_subscripts($6::text[], 1)::int AS lane,
-            unnest($6::text[]) AS aggregate_type,
-            unnest($7::uuid[]) AS aggregate_id,
-            unnest($8::bigint[]) AS from_id
+            generate_subscripts($5::text[], 1)::int AS lane,
+            unnest($5::text[]) AS aggregate_type,
+            unnest($6::uuid[]) AS aggregate_id,
+            unnest($7::bigint[]) AS from_id
     ) request
     OFFSET 0
 ) lanes
@@ -1251,16 +807,8 @@ CROSS JOIN LATERAL (
         undelivered.event_type,
         undelivered.payload,
         undelivered.occurred_at,
-        COALESCE(undelivered.owed_state_and_count[2], undelivered.retry_count)::int AS retry_count,
-        COALESCE(
-            undelivered.owed_state_and_count[1],
-            CASE
-                WHEN undelivered.next_retry_at IS NULL OR $2::boolean THEN 0 -- pending
-                WHEN undelivered.next_retry_at <= now() THEN 1 -- due
-                WHEN undelivered.next_retry_at < 'infinity' THEN 2 -- waiting
-                ELSE 3 -- dead
-            END
-        )::int AS state,
+        COALESCE(undelivered.owed_state_and_count[2], 0)::int AS retry_count,
+        COALESCE(undelivered.owed_state_and_count[1], 0)::int AS state,
         (undelivered.owed_state_and_count IS NOT NULL)::boolean AS owed,
         undelivered.marked::boolean AS marked,
         sum(pg_column_size(undelivered.payload)) OVER (
@@ -1275,16 +823,15 @@ CROSS JOIN LATERAL (
             SELECT
                 stored.id, stored.aggregate_type, stored.aggregate_id, stored.event_type, stored.payload, stored.occurred_at, stored.published_at, stored.retry_count, stored.last_error, stored.next_retry_at,
                 CASE
-                    WHEN stored.published_at IS NOT NULL AND NOT $2::boolean THEN true
                     WHEN stored.published_at < (
                         SELECT s.since
                         FROM events.outbox_subscriber s
-                        WHERE s.name = $4::text
+                        WHERE s.name = $3::text
                     )
                     THEN true
                     WHEN stored.id >> 10 <= lanes.last_block
                     THEN EXISTS (
-                        SELECT FROM events.outbox_bit($4::text, stored.id)
+                        SELECT FROM events.outbox_bit($3::text, stored.id)
                     )
                     ELSE false
                 END AS marked,
@@ -1304,7 +851,7 @@ CROSS JOIN LATERAL (
                         FROM events.outbox_owed owed_row
                         WHERE owed_row.aggregate_type = ANY (ARRAY[stored.aggregate_type])
                             AND owed_row.aggregate_id = stored.aggregate_id
-                            AND owed_row.subscriber = $4::text
+                            AND owed_row.subscriber = $3::text
                             AND owed_row.next_retry_at < 'infinity'
                             AND owed_row.outbox_id BETWEEN stored.id AND stored.id
                         ORDER BY owed_row.aggregate_type, owed_row.outbox_id
@@ -1316,75 +863,44 @@ CROSS JOIN LATERAL (
                 AND stored.aggregate_id = lanes.aggregate_id
                 AND stored.id BETWEEN lanes.from_id AND lanes.to_id
             ORDER BY stored.aggregate_type, stored.id
-            LIMIT $9::bigint + 100
+            LIMIT $8::bigint + 100
         ) scanned
         WHERE NOT scanned.marked
             OR scanned.owed_state_and_count IS NOT NULL
         ORDER BY scanned.aggregate_type, scanned.id
-        LIMIT $9::bigint
+        LIMIT $8::bigint
     ) undelivered
     UNION ALL
     -- refill, second part: where to resume, if the scan has reached its limit. This row is no
     -- event, so only its id and its state have a meaning.
     SELECT
-        CASE
-            WHEN $2::boolean THEN LEAST(scan_end.id, 9223372036854775807 - 1) + 1
-            ELSE LEAST(
-                scan_end.reach,
-                (
-                    SELECT unpublished.id
-                    FROM events.outbox unpublished
-                    WHERE unpublished.published_at IS NULL
-                        AND unpublished.id > scan_end.id
-                        AND unpublished.id <= scan_end.reach
-                    ORDER BY unpublished.id
-                    LIMIT 1
-                ),
-                (
-                    SELECT owed_row.outbox_id
-                    FROM events.outbox_owed owed_row
-                    WHERE owed_row.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
-                        AND owed_row.aggregate_id = lanes.aggregate_id
-                        AND owed_row.subscriber = $4::text
-                        AND owed_row.next_retry_at < 'infinity'
-                        AND owed_row.outbox_id > scan_end.id
-                    ORDER BY owed_row.aggregate_type, owed_row.outbox_id
-                    LIMIT 1
-                )
-            )
-        END AS id,
+        LEAST(scan_end.id, 9223372036854775807 - 1) + 1 AS id,
         '' AS event_type,
         NULL AS payload,
         NULL AS occurred_at,
         0 AS retry_count,
-        4 AS state,
+        3 AS state,
         false AS owed,
         false AS marked,
         0 AS bytes_before
     FROM (
-        -- scan_end: the last event of a full scan. Its reach limits how far a lane skips ahead.
-        SELECT
-            stored.id,
-            LEAST(
-                LEAST(stored.id, 9223372036854775807 - 100000) + 100000,
-                LEAST(GREATEST(stored.id, $10::bigint), 9223372036854775807 - 1) + 1
-            ) AS reach
+        -- scan_end: the last event of a full scan.
+        SELECT stored.id
         FROM events.outbox stored
         WHERE stored.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
             AND stored.aggregate_id = lanes.aggregate_id
             AND stored.id BETWEEN lanes.from_id AND lanes.to_id
         ORDER BY stored.aggregate_type, stored.id
         LIMIT 1
-        OFFSET $9::bigint + 99
+        OFFSET $8::bigint + 99
     ) scan_end
-    LIMIT $9::bigint
+    LIMIT $8::bigint
 ) refill
 ORDER BY lanes.lane, refill.id
 `
 
 type ReloadLanesParams struct {
 	MaxBytes       int64
-	Named          bool
 	Patterns       []string
 	Subscriber     string
 	HoldBack       bool
@@ -1392,7 +908,6 @@ type ReloadLanesParams struct {
 	AggregateIds   []uuid.UUID
 	FromIds        []int64
 	PerLane        int64
-	Sure           int64
 }
 
 type ReloadLanesRow struct {
@@ -1410,7 +925,7 @@ type ReloadLanesRow struct {
 
 // Refills lanes, the in-memory FIFO queues that a subscriber has for each aggregate. For each given
 // aggregate it returns up to per_lane undelivered events, starting at its entry in from_ids. If the
-// aggregate's first blocker (an event that is owed or in retry) has failed, the rows end at that
+// aggregate's first blocker (an owed event) has failed, the rows end at that
 // event, because no later one can be delivered yet.
 //
 //	lane     The aggregate's position in the arrays, from 1.
@@ -1419,20 +934,14 @@ type ReloadLanesRow struct {
 //	         onward row has state 2 until ExpandOnward has processed it.
 //
 // When a dead letter is retried, a million later events of its aggregate may already be marked. So
-// the scan stops after per_lane + 100 rows, and a row of state 4 says where to resume. A named
-// group resumes at the next id. The unnamed group skips ahead to the next unpublished event of any
-// aggregate, or to the lane's next owed event, within two limits:
-//   - It skips at most 100,000 ids, because published events leave dead entries in the index.
-//   - It skips no id above `sure`, the id up to which the loop has seen every event. An event of
-//     the aggregate may still commit with a higher id, and must not be overtaken.
+// the scan stops after per_lane + 100 rows, and a row of state 3 says where to resume.
 //
 // rule:pending
-// Indexes: outbox_aggregate_idx, outbox_unpublished_idx, outbox_owed_aggregate_idx,
-// outbox_mark_pkey, outbox_subscriber_pkey.
+// Indexes: outbox_aggregate_idx, outbox_owed_aggregate_idx, outbox_mark_pkey,
+// outbox_subscriber_pkey.
 func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]ReloadLanesRow, error) {
 	rows, err := q.db.Query(ctx, ReloadLanes,
 		arg.MaxBytes,
-		arg.Named,
 		arg.Patterns,
 		arg.Subscriber,
 		arg.HoldBack,
@@ -1440,7 +949,6 @@ func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]Rel
 		arg.AggregateIds,
 		arg.FromIds,
 		arg.PerLane,
-		arg.Sure,
 	)
 	if err != nil {
 		return nil, err
@@ -1486,41 +994,15 @@ CROSS JOIN LATERAL (
         span.last_id::bigint AS last_id
     FROM
         events.outbox_checkpoint(request.subscriber) AS c (ids),
-        events.outbox_ranges(c.ids * int8multirange(int8range(request.from_id, NULL))) r
-    CROSS JOIN LATERAL (
-        SELECT
-            CASE
-                WHEN $3::boolean THEN r.first_id
-                ELSE (
-                    SELECT u.id
-                    FROM events.outbox u
-                    WHERE u.published_at IS NULL
-                        AND u.id BETWEEN r.first_id AND r.last_id
-                    ORDER BY u.id
-                    LIMIT 1
-                )
-            END AS id
-        OFFSET 0
-    ) start
-    CROSS JOIN LATERAL (
-        SELECT
-            r.first_id::bigint AS first_id,
-            COALESCE(start.id - 1, r.last_id)::bigint AS last_id
-        WHERE start.id IS DISTINCT FROM r.first_id
-        UNION ALL
-        SELECT unmarked.first_id, unmarked.last_id
-        FROM events.outbox_unmarked(
-            request.subscriber, start.id, r.last_id, $4::int
-        ) unmarked
-    ) span
-    LIMIT $4::int
+        events.outbox_ranges(c.ids * int8multirange(int8range(request.from_id, NULL))) r,
+        events.outbox_unmarked(request.subscriber, r.first_id, r.last_id, $3::int) span
+    LIMIT $3::int
 ) found
 `
 
 type UnmarkedSpansParams struct {
 	Subscribers []string
 	FromIds     []int64
-	Named       bool
 	Most        int32
 }
 
@@ -1542,14 +1024,10 @@ type UnmarkedSpansRow struct {
 //
 // PARAMETERS
 //
-//	named      False for the unnamed group, which reads unpublished rows (outbox_unpublished_idx)
-//	           and obeys their retry columns. True for a named group, which reads all rows
-//	           (outbox_pkey) and ignores those columns. Of two UNION ALL branches that test `named`
-//	           and `NOT named`, only one runs.
 //	others     The partition mask. Aggregates are hashed into 64 partitions, and the mask has a 1
 //	           for each partition that is left to other workers.
-//	patterns   The wanted event types, as LIKE patterns. For a named group, events of other types
-//	           are returned without their payloads.
+//	patterns   The wanted event types, as LIKE patterns. Events of other types are returned without
+//	           their payloads.
 //	readers    The number of subscribers that share the fetch.
 //	blockable  The subscribers for which to compute the column `blocked`. These lookups are more
 //	           than half of a row's cost, so the loop names only those that may be blocked.
@@ -1566,29 +1044,22 @@ type UnmarkedSpansRow struct {
 //	state         0  pending
 //	              1  failed, and its retry is due
 //	              2  waiting for its retry
-//	              3  dead letter (next_retry_at is 'infinity')
-//	              4  not an event, but the id at which ReloadLanes should resume
-//	              5  in another worker's partition
+//	              3  not an event, but the id at which ReloadLanes should resume
+//	              4  in another worker's partition
 //	blocked       The subscribers for which this pending event, or an earlier event of its
-//	              aggregate, is owed or in retry. NULL if there are none.
+//	              aggregate, is owed. NULL if there are none.
 //	payload       NULL if it is too large, or if no subscriber can handle the event now.
-//	published_at  Lets a named group skip events that were published before a subscriber began.
+//	published_at  Lets a subscriber skip the events that were published before it began.
 //
 // `state` and `blocked` are columns rather than WHERE conditions, so that LIMIT counts scanned rows
 // and the cursor can advance past all of them.
 // Returns, for each subscriber, up to `most` spans of ids that it has yet to read, starting at its
 // entry in from_ids. `reader` is the subscriber's position in the arrays, from 1. The query
 // searches only the subscriber's checkpoint: the ranges of ids that may still have unprocessed
-// events. The spans contain no marked ids, with one exception: for the unnamed group, all ids of a
-// range before its first unpublished event form one span, marked or not.
-// Indexes: outbox_unpublished_idx, outbox_mark_pkey.
+// events. The spans contain no marked ids.
+// Index: outbox_mark_pkey.
 func (q *Queries) UnmarkedSpans(ctx context.Context, arg UnmarkedSpansParams) ([]UnmarkedSpansRow, error) {
-	rows, err := q.db.Query(ctx, UnmarkedSpans,
-		arg.Subscribers,
-		arg.FromIds,
-		arg.Named,
-		arg.Most,
-	)
+	rows, err := q.db.Query(ctx, UnmarkedSpans, arg.Subscribers, arg.FromIds, arg.Most)
 	if err != nil {
 		return nil, err
 	}

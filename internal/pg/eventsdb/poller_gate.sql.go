@@ -77,7 +77,7 @@ func (q *Queries) OpenGate(ctx context.Context, arg OpenGateParams) error {
 
 const WakeGroups = `-- name: WakeGroups :exec
 SELECT pg_notify($1::text, '')
-WHERE EXISTS (SELECT FROM events.outbox_group)
+WHERE EXISTS (SELECT FROM events.outbox_group g WHERE g.name <> '')
 `
 
 // Wakes the workers of other groups, if there are any, after this worker has closed the gate. One

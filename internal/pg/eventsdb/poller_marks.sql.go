@@ -24,12 +24,16 @@ page AS MATERIALIZED (
 ),
 waiting AS MATERIALIZED (
     SELECT
-        e.id >> 10 AS block,
-        CASE WHEN e.next_retry_at IS NULL THEN e.event_type END AS event_type,
+        e.id >> 10 AS block, e.event_type,
         bit_or(set_bit(0::bit(1024), (e.id & 1023)::int, 1)) AS bits
     FROM events.outbox e
     WHERE e.id = ANY ((SELECT p.ids FROM page p)::bigint[])
-        AND (e.next_retry_at IS NULL OR e.retry_count < 10 OR $4::text = '')
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_owed w
+            WHERE w.outbox_id = ANY (ARRAY[e.id]) AND w.subscriber || '' <> ''
+            ORDER BY w.outbox_id
+            OFFSET 0
+        )
     GROUP BY 1, 2
 ),
 checked AS MATERIALIZED (
@@ -45,7 +49,6 @@ progress AS MATERIALIZED (
             WHERE m.subscriber = s.name AND m.block = b.block
         ), 0::bit(1024)) AS bits
         FROM events.outbox_subscriber s, (SELECT unnest(c.blocks) AS block FROM checked c) b
-        WHERE $4::text <> '' OR s.group_name = '' AND s.missing_since IS NULL
     ) r
     GROUP BY 1, 2
 ),
@@ -55,7 +58,7 @@ finished AS (
     JOIN progress p ON p.block = w.block
     GROUP BY w.block, w.event_type, w.bits
     HAVING bit_count(w.bits & bit_or(p.bits) & bit_and(CASE
-        WHEN w.event_type IS NULL OR w.event_type LIKE ANY (p.patterns) THEN p.bits
+        WHEN w.event_type LIKE ANY (p.patterns) THEN p.bits
         ELSE w.bits
     END)) > 0
 )
@@ -73,31 +76,53 @@ type FinishedBlocksParams struct {
 	MostBlocks int32
 	FromID     int64
 	PageSize   int32
-	GroupName  string
 }
 
 // Reads the first page_size unpublished events from from_id on, and returns the blocks in which
-// Stamp would change one of them. Like NextToStamp, which decides whether this worker may stamp at
-// all, it skips dead letters. It checks at most most_blocks blocks.
+// Stamp would change or return one of them. Like NextToStamp, which decides whether this worker may
+// stamp at all, it skips dead letters. It checks at most most_blocks blocks.
 //
 // The result is JSON (see internal/pg/pgjson). `after` is the id after which the search continues.
 // There is no row if nothing is finished and no event follows, as beside a stuck aggregate.
 //
-// Events of one type share a row, and so do subscribers with the same bits. A NULL type stands for
-// an event with a next_retry_at, which every subscriber must mark. The arrays keep the estimated
-// cost below the threshold for JIT.
+// Events of one type share a row, and so do subscribers with the same bits. The arrays keep the
+// estimated cost below the threshold for JIT.
 // Indexes: outbox_pkey, outbox_mark_pkey, and those of events.outbox_scan.
 // rule:pending
 func (q *Queries) FinishedBlocks(ctx context.Context, arg FinishedBlocksParams) ([]byte, error) {
-	row := q.db.QueryRow(ctx, FinishedBlocks,
-		arg.MostBlocks,
-		arg.FromID,
-		arg.PageSize,
-		arg.GroupName,
-	)
+	row := q.db.QueryRow(ctx, FinishedBlocks, arg.MostBlocks, arg.FromID, arg.PageSize)
 	var news []byte
 	err := row.Scan(&news)
 	return news, err
+}
+
+const MirrorUnclaimed = `-- name: MirrorUnclaimed :exec
+UPDATE events.outbox_owed w
+SET retry_count = w.retry_count
+WHERE w.subscriber || '' = ''
+    AND w.outbox_id = ANY (ARRAY(
+        SELECT e.id
+        FROM events.outbox e
+        WHERE e.id BETWEEN $1::bigint AND $2::bigint
+            AND COALESCE(e.published_at, 'infinity') = 'infinity'
+            AND e.next_retry_at IS NULL
+            AND e.event_type || '' = ANY ($3::text[])
+        FOR NO KEY UPDATE SKIP LOCKED
+    ))
+`
+
+type MirrorUnclaimedParams struct {
+	FromID     int64
+	ToID       int64
+	EventTypes []string
+}
+
+// Makes the rows of unclaimed events of the given types show their dead letters. The update changes
+// nothing, but fires the mirror's trigger. It skips locked events, which the next review finds.
+// Indexes: outbox_pkey, outbox_owed_pkey.
+func (q *Queries) MirrorUnclaimed(ctx context.Context, arg MirrorUnclaimedParams) error {
+	_, err := q.db.Exec(ctx, MirrorUnclaimed, arg.FromID, arg.ToID, arg.EventTypes)
+	return err
 }
 
 const NextToStamp = `-- name: NextToStamp :one
@@ -126,16 +151,12 @@ CROSS JOIN LATERAL (
     ORDER BY m.block
     LIMIT 1
 ) n
-WHERE
-    CASE $3::text
-        WHEN '' THEN s.group_name = '' AND s.missing_since IS NULL
-        ELSE NOT EXISTS (SELECT FROM events.outbox_subscriber u WHERE u.group_name = '')
-            AND NOT EXISTS (
-                SELECT FROM events.outbox_group g
-                WHERE g.stamps
-                    AND (g.name <> $3::text OR NOT $4::boolean)
-            )
-    END
+WHERE NOT EXISTS (SELECT FROM events.outbox_subscriber u WHERE u.since = 'infinity')
+    AND NOT EXISTS (
+        SELECT FROM events.outbox_group g
+        WHERE g.stamps
+            AND (g.name <> $3::text OR NOT $4::boolean)
+    )
     AND EXISTS (
         SELECT FROM events.outbox_mark k
         WHERE k.subscriber = s.name
@@ -223,11 +244,7 @@ WHERE (
         CASE
             WHEN NOT $16::boolean THEN set_config('synchronous_commit', 'off', true)
             ELSE 'as it is'
-        END || CASE
-            WHEN cardinality($8::bigint[]) > 0
-            THEN set_config('enable_incremental_sort', 'off', true)
-            ELSE 'as it is'
-        END
+        END || set_config('enable_incremental_sort', 'off', true)
     WHERE events.outbox_fence($17::text, $18::bigint)
 ) IS NOT NULL
 `
@@ -261,8 +278,7 @@ type SettleRow struct {
 }
 
 // Records the progress of each subscriber, and derives published_at from it. poller/internal/settle
-// runs these queries on the connection pool. A worker with only one subscriber in the unnamed group
-// uses poller_settle.sql instead.
+// runs these queries on the connection pool.
 //
 // A (SELECT set_config(...)) IS NOT NULL condition is always true. It changes a setting for the
 // transaction without another round trip. Unless `durable` is set, the commit does not wait for
@@ -271,12 +287,12 @@ type SettleRow struct {
 // wrote. If the stored events may differ from those that were fetched, as after a failover, it
 // writes nothing and returns one row in which `recognised` is false. It does the same unless it
 // finds a receipt for each pair of `receipt_ids` and `receipt_subscribers`, which may be NULL.
-// db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query Fence
-// explains `subscriber` and `registration`.
+// db/schema/07_progress.sql documents the parameters, at events.outbox_settle. The query fails if
+// the group's subscriptions have changed since the fetch: `subscriber` is any of the worker's
+// subscribers, and `registration` its fencing token (db/schema/09_deploys.sql).
 //
 // With an incremental sort, the function would get the order of its bits from the index of the
-// subscribers, and would compare every bit with every subscriber. Without bits, the setting stays
-// as it is, because a lone subscriber's hook shares the transaction.
+// subscribers, and would compare every bit with every subscriber.
 func (q *Queries) Settle(ctx context.Context, arg SettleParams) ([]SettleRow, error) {
 	rows, err := q.db.Query(ctx, Settle,
 		arg.FirstIds,
@@ -333,15 +349,12 @@ required AS MATERIALIZED (
                 AND m.block = $1::bigint >> 10
         ), 0::bit(1024)) AS bits
     FROM events.outbox_subscriber s
-    WHERE CASE $2::text
-        WHEN '' THEN s.group_name = '' AND s.missing_since IS NULL
-        ELSE NOT EXISTS (SELECT FROM events.outbox_subscriber u WHERE u.group_name = '')
-            AND NOT EXISTS (
-                SELECT FROM events.outbox_group g
-                WHERE g.stamps
-                    AND (g.name <> $2::text OR NOT $3::boolean)
-            )
-    END
+    WHERE NOT EXISTS (SELECT FROM events.outbox_subscriber u WHERE u.since = 'infinity')
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_group g
+            WHERE g.stamps
+                AND (g.name <> $2::text OR NOT $3::boolean)
+        )
 ),
 lagging AS MATERIALIZED (
     SELECT p.bits, array_agg(p.pattern) AS patterns
@@ -352,22 +365,22 @@ lagging AS MATERIALIZED (
     ) p
     GROUP BY p.bits
 ),
+owed AS MATERIALIZED (
+    SELECT w.outbox_id, w.subscriber
+    FROM events.outbox_owed w
+    WHERE w.outbox_id BETWEEN $1::bigint AND $4::bigint
+),
 stamped AS (
     UPDATE events.outbox e
     SET published_at = now()
     WHERE e.published_at IS NULL
         AND e.id BETWEEN $1::bigint AND $4::bigint
         AND EXISTS (SELECT FROM required)
-        AND (
-            e.next_retry_at IS NULL
-            OR e.retry_count < 10
-            OR $2::text = ''
-        )
         AND CASE
+            WHEN e.id IN (SELECT w.outbox_id FROM owed w) THEN false
             WHEN get_bit((SELECT bit_and(c.bits) FROM required c), (e.id & 1023)::int) = 0
                 AND (
                     get_bit((SELECT bit_or(c.bits) FROM required c), (e.id & 1023)::int) = 0
-                    OR e.next_retry_at IS NOT NULL
                     OR EXISTS (
                         SELECT FROM lagging c
                         WHERE get_bit(c.bits, (e.id & 1023)::int) = 0
@@ -392,7 +405,15 @@ stamped AS (
         ) IS NOT NULL
     RETURNING e.id
 )
-SELECT array_agg(stamped.id)::bigint[] AS ids
+SELECT
+    array_agg(stamped.id)::bigint[] AS ids,
+    (
+        SELECT array_agg(DISTINCT e.event_type)
+        FROM events.outbox e
+        WHERE e.id = ANY (ARRAY(SELECT w.outbox_id FROM owed w WHERE w.subscriber = ''))
+            AND num_nulls(e.published_at, e.next_retry_at) = 2
+            AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) -- rule:mirror
+    )::text[] AS unclaimed
 FROM stamped
 `
 
@@ -405,15 +426,17 @@ type StampParams struct {
 	Durable    bool
 }
 
+type StampRow struct {
+	Ids       []int64
+	Unclaimed []string
+}
+
 // Stamps the finished events between from_id and to_id, and returns their ids. Both ids must be in
-// the same block. An event is finished if:
+// the same block. An event is finished if it has no owed row, and:
 //   - all required subscribers (see below) have marked it, or
-//   - at least one has marked it, and the others do not want its type. This does not apply to an
-//     event with a next_retry_at, which blocks the later events of its aggregate even for
-//     subscribers that do not want its type.
+//   - at least one has marked it, and the others do not want its type.
 //
-// A named group never stamps an event whose own row shows 10 or more failures. That is a dead
-// letter of the service's previous poller, and is left to the operator.
+// `unclaimed` has the types of the block's events for which MirrorUnclaimed has yet to run.
 //
 // FinishedBlocks has the same rule, and TestFinishedBlocksAgreeWithStamp compares the two.
 //
@@ -422,14 +445,12 @@ type StampParams struct {
 //
 // Index: outbox_unpublished_idx.
 // rule:pending
-// required: the subscribers whose bits count. For the unnamed group, these are its own subscribers
-// that are not missing. For a named group, they are the subscribers of all groups. A named group
-// gets no rows, and so stamps nothing, if the unnamed group has a subscriber or if stamping is
-// reserved for another worker's hook.
+// required: the subscribers of all groups. There are no rows, so that nothing is stamped, if a row
+// reader sets published_at (rule:mirror), or if stamping is reserved for another worker's hook.
 // lagging: the patterns of the subscribers that lack a bit which another has. Subscribers with the
 // same bits, such as those of a stopped group, share a row.
-// stamped: the finished events. The first branch of the CASE rejects unfinished ones.
-func (q *Queries) Stamp(ctx context.Context, arg StampParams) ([]int64, error) {
+// stamped: the finished events. The first two branches of the CASE reject unfinished ones.
+func (q *Queries) Stamp(ctx context.Context, arg StampParams) (StampRow, error) {
 	row := q.db.QueryRow(ctx, Stamp,
 		arg.FromID,
 		arg.GroupName,
@@ -438,9 +459,9 @@ func (q *Queries) Stamp(ctx context.Context, arg StampParams) ([]int64, error) {
 		arg.SkipLocked,
 		arg.Durable,
 	)
-	var ids []int64
-	err := row.Scan(&ids)
-	return ids, err
+	var i StampRow
+	err := row.Scan(&i.Ids, &i.Unclaimed)
+	return i, err
 }
 
 const WantedElsewhere = `-- name: WantedElsewhere :many
@@ -450,7 +471,6 @@ WHERE EXISTS (
     SELECT FROM events.outbox_subscriber s
     WHERE s.name <> ALL ($2::text[])
         AND t.name LIKE ANY (s.patterns)
-        AND (s.group_name <> '' OR s.missing_since IS NULL)
 ) OR t.name LIKE ANY (ARRAY(
     SELECT replace(regexp_replace(k.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
     FROM events.outbox_subscriber s, unnest(s.known_types) AS k (name)
@@ -464,7 +484,7 @@ type WantedElsewhereParams struct {
 }
 
 // Returns the given event types that are wanted by a subscriber other than this worker's (`own`),
-// or that any subscriber has dropped. Missing subscribers of the unnamed group want nothing.
+// or that any subscriber has dropped.
 func (q *Queries) WantedElsewhere(ctx context.Context, arg WantedElsewhereParams) ([]string, error) {
 	rows, err := q.db.Query(ctx, WantedElsewhere, arg.EventTypes, arg.Own)
 	if err != nil {

@@ -19,6 +19,9 @@ WHERE o.subscriber || '' = $1::text
         WHERE w.subscriber = $1::text
             AND w.next_retry_at > now()
             AND w.next_retry_at < 'infinity'
+            AND EXISTS (
+                SELECT FROM events.outbox l WHERE l.id = w.outbox_id FOR NO KEY UPDATE SKIP LOCKED
+            )
         ORDER BY w.next_retry_at
         LIMIT $2::bigint
         FOR NO KEY UPDATE SKIP LOCKED
@@ -30,7 +33,7 @@ type HurryOwedParams struct {
 	PageSize   int64
 }
 
-// Like HurryRetries, for a subscriber's rows in events.outbox_owed.
+// Makes up to page_size of a subscriber's waiting retries due now.
 // Index: outbox_owed_due_idx.
 func (q *Queries) HurryOwed(ctx context.Context, arg HurryOwedParams) (int64, error) {
 	result, err := q.db.Exec(ctx, HurryOwed, arg.Subscriber, arg.PageSize)
@@ -40,35 +43,8 @@ func (q *Queries) HurryOwed(ctx context.Context, arg HurryOwedParams) (int64, er
 	return result.RowsAffected(), nil
 }
 
-const HurryRetries = `-- name: HurryRetries :execrows
-UPDATE events.outbox o
-SET next_retry_at = now()
-WHERE COALESCE(o.published_at, 'infinity') = 'infinity'
-    AND o.next_retry_at > now()
-    AND o.next_retry_at < 'infinity'
-    AND o.id = ANY (ARRAY(
-        SELECT w.id
-        FROM events.outbox w
-        WHERE w.published_at IS NULL
-            AND w.next_retry_at > now()
-            AND w.next_retry_at < 'infinity'
-        ORDER BY w.next_retry_at
-        LIMIT $1::bigint
-        FOR NO KEY UPDATE SKIP LOCKED
-    ))
-`
-
-// Makes up to page_size waiting retries due now.
-// Indexes: outbox_retry_due_idx, outbox_pkey.
-func (q *Queries) HurryRetries(ctx context.Context, pageSize int64) (int64, error) {
-	result, err := q.db.Exec(ctx, HurryRetries, pageSize)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected(), nil
-}
-
 const RecallOwed = `-- name: RecallOwed :exec
+
 UPDATE events.outbox_owed o
 SET next_retry_at = now()
 WHERE o.subscriber || '' = $1::text
@@ -88,6 +64,10 @@ WHERE o.subscriber || '' = $1::text
                     AND e.retry_count = recalled.retry_count
                     AND COALESCE(e.next_retry_at, now()) > now()
                     AND isfinite(e.next_retry_at)
+                    AND EXISTS (
+                        SELECT FROM events.outbox l WHERE l.id = e.outbox_id
+                        FOR NO KEY UPDATE SKIP LOCKED
+                    )
                 FOR NO KEY UPDATE SKIP LOCKED
             ) waiting
     ))
@@ -99,58 +79,19 @@ type RecallOwedParams struct {
 	RetryCounts []int32
 }
 
-// Like RecallRetries, for a subscriber's rows in events.outbox_owed.
-// Index: outbox_owed_pkey.
-func (q *Queries) RecallOwed(ctx context.Context, arg RecallOwedParams) error {
-	_, err := q.db.Exec(ctx, RecallOwed, arg.Subscriber, arg.Ids, arg.RetryCounts)
-	return err
-}
-
-const RecallRetries = `-- name: RecallRetries :exec
-
-UPDATE events.outbox o
-SET next_retry_at = now()
-WHERE o.id = ANY (ARRAY(
-    SELECT waiting.id
-    FROM
-        (
-            SELECT
-                unnest($1::bigint[]) AS id,
-                unnest($2::int[]) AS retry_count
-        ) recalled,
-        LATERAL (
-            SELECT e.id
-            FROM events.outbox e
-            WHERE e.id = recalled.id
-                AND e.retry_count = recalled.retry_count
-                AND COALESCE(e.published_at, 'infinity') = 'infinity'
-                AND COALESCE(e.next_retry_at, now()) > now()
-                AND isfinite(e.next_retry_at)
-            FOR NO KEY UPDATE SKIP LOCKED
-        ) waiting
-))
-`
-
-type RecallRetriesParams struct {
-	Ids         []int64
-	RetryCounts []int32
-}
-
 // Makes retries due before their backoff has ended. poller/internal/fetch does so in two cases:
 //
 //	recall  A failure has turned out to be the fault of the receiving system, not of the event.
 //	hurry   An operator has resumed a paused subscriber.
 //
-// Each case has two queries, because a retry is stored either in the event's own row or, per
-// subscriber, in events.outbox_owed. All four queries skip locked rows and dead letters
-// (next_retry_at = 'infinity').
+// Both queries skip dead letters and locked rows. They lock the event before its owed row.
 //
 // COALESCE, and the empty string appended to `subscriber`, keep the planner from using the indexes
 // of due events for a lookup by id. See the planner hints in db/queries/README.md.
-// Makes the given events due now. It changes an event only if it is still waiting, and its
-// retry_count still equals its entry in retry_counts.
-// Index: outbox_pkey.
-func (q *Queries) RecallRetries(ctx context.Context, arg RecallRetriesParams) error {
-	_, err := q.db.Exec(ctx, RecallRetries, arg.Ids, arg.RetryCounts)
+// Makes a subscriber's retries of the given events due now. It changes one only if it is still
+// waiting, and its retry_count still equals its entry in retry_counts.
+// Index: outbox_owed_pkey.
+func (q *Queries) RecallOwed(ctx context.Context, arg RecallOwedParams) error {
+	_, err := q.db.Exec(ctx, RecallOwed, arg.Subscriber, arg.Ids, arg.RetryCounts)
 	return err
 }

@@ -108,33 +108,17 @@ func (q *Queries) DoubtfulEvents(ctx context.Context, arg DoubtfulEventsParams) 
 	return items, nil
 }
 
-const Fence = `-- name: Fence :exec
-SELECT events.outbox_fence($1::text, $2::bigint)
-`
-
-type FenceParams struct {
-	Subscriber   string
-	Registration int64
-}
-
-// Fails if the group's subscriptions have changed since the events were fetched. `subscriber` is
-// any of the worker's subscribers, and `registration` its fencing token: see
-// db/schema/09_deploys.sql.
-func (q *Queries) Fence(ctx context.Context, arg FenceParams) error {
-	_, err := q.db.Exec(ctx, Fence, arg.Subscriber, arg.Registration)
-	return err
-}
-
 const LockedEvents = `-- name: LockedEvents :many
 SELECT DISTINCT o.id::bigint
 FROM (
     SELECT
         unnest((SELECT $1::bigint[])) AS id,
-        unnest((SELECT $2::text[])) AS name
+        unnest((SELECT $2::text[])) AS name,
+        unnest((SELECT $3::boolean[])) AS updates
 ) o
 WHERE
     (SELECT true FROM events.outbox e WHERE e.id = o.id) IS DISTINCT FROM CASE
-        WHEN $3::boolean THEN (
+        WHEN o.updates THEN (
             SELECT true
             FROM events.outbox e
             WHERE e.id = o.id
@@ -164,16 +148,16 @@ WHERE
 type LockedEventsParams struct {
 	Ids         []int64
 	Subscribers []string
-	Lone        bool
+	Updates     []bool
 }
 
 // Returns the given events whose outcome cannot be written now. Another transaction has locked the
 // event, or the subscriber's row for it in events.outbox_owed.
 //
-// A row is locked if a plain SELECT finds it and SKIP LOCKED does not. Only a lone subscriber
-// updates the event's row, so for other subscribers the query tries just FOR KEY SHARE on that row.
+// A row is locked if a plain SELECT finds it and SKIP LOCKED does not. Only the outcomes that
+// `updates` flags can change the event's row, so for the others the query tries just FOR KEY SHARE.
 func (q *Queries) LockedEvents(ctx context.Context, arg LockedEventsParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, LockedEvents, arg.Ids, arg.Subscribers, arg.Lone)
+	rows, err := q.db.Query(ctx, LockedEvents, arg.Ids, arg.Subscribers, arg.Updates)
 	if err != nil {
 		return nil, err
 	}
@@ -245,266 +229,14 @@ func (q *Queries) LockedMarks(ctx context.Context, arg LockedMarksParams) ([]Loc
 	return items, nil
 }
 
-const MarkDeadBatch = `-- name: MarkDeadBatch :many
-UPDATE events.outbox o
-SET retry_count = GREATEST(LEAST(o.retry_count, 2147483646) + 1, 10),
-    last_error = failure.last_error,
-    next_retry_at = 'infinity'
-FROM (
-    SELECT
-        unnest((SELECT $1::bigint[])) AS id,
-        unnest((SELECT $2::int[])) AS retry_count,
-        unnest((SELECT $3::text[])) AS last_error
-) failure
-WHERE o.id = failure.id
-    AND o.retry_count = failure.retry_count
-    AND COALESCE(o.published_at, 'infinity') = 'infinity'
-RETURNING o.id
-`
-
-type MarkDeadBatchParams struct {
-	Ids         []int64
-	RetryCounts []int32
-	LastErrors  []string
-}
-
-// Turns events into dead letters, which are not retried. retry_count becomes at least 10, because
-// the classic design (see schema_specification.sql) identifies a dead letter by retry_count >= 10.
-// LEAST prevents an integer overflow. Returns the ids of the events that it has changed.
-func (q *Queries) MarkDeadBatch(ctx context.Context, arg MarkDeadBatchParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, MarkDeadBatch, arg.Ids, arg.RetryCounts, arg.LastErrors)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		items = append(items, id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const MarkPublishedBatch = `-- name: MarkPublishedBatch :exec
-
-UPDATE events.outbox
-SET published_at = now()
-WHERE id = ANY ((SELECT $1::bigint[])::bigint[])
-    AND COALESCE(published_at, 'infinity') = 'infinity'
-    AND (
-        SELECT set_config('lock_timeout', '1s', true)
-            || CASE
-                WHEN NOT $2::boolean
-                THEN set_config('synchronous_commit', 'off', true)
-                ELSE 'as it is'
-            END
-    ) IS NOT NULL
-`
-
-type MarkPublishedBatchParams struct {
-	Ids     []int64
-	Durable bool
-}
-
-// Writes batches of delivery outcomes to the events' own rows. poller/internal/settle does so for a
-// lone subscriber: the only subscriber of the unnamed group (the worker program without a group
-// name). The outcomes of other subscribers go through poller_marks.sql, but share the checks
-// DoubtfulEvents and LockedEvents.
-//
-// Each update applies only while published_at is NULL. A failure is recorded only if retry_count is
-// also unchanged since the fetch. So a batch can safely be repeated if the result of its commit is
-// unknown.
-//
-// The queries run on the connection pool, whose planner settings the worker does not control. Two
-// idioms keep them on outbox_pkey (db/queries/README.md lists all such hints):
-//   - COALESCE(published_at, 'infinity') = 'infinity' means "unpublished", but matches no partial
-//     index. With stale statistics, the planner would scan the whole of such an index.
-//   - A (SELECT) around an array hides its length. For a thousand ids, the planner would otherwise
-//     prefer a sequential scan of a medium-sized table.
-//
-// Sets published_at on the given events.
-//
-// The last condition is always true. It changes settings for this transaction only, in the same
-// round trip and through any pooler. The lock timeout is short because one locked event delays the
-// whole batch. Unless `durable` is set, the commit does not wait for fsync.
-func (q *Queries) MarkPublishedBatch(ctx context.Context, arg MarkPublishedBatchParams) error {
-	_, err := q.db.Exec(ctx, MarkPublishedBatch, arg.Ids, arg.Durable)
-	return err
-}
-
-const MarkRecognised = `-- name: MarkRecognised :execrows
-UPDATE events.outbox
-SET published_at = now()
-WHERE id = ANY ((SELECT $1::bigint[])::bigint[])
-    AND COALESCE(published_at, 'infinity') = 'infinity'
-    AND timestamptz_send(occurred_at) || uuid_send(aggregate_id)
-        = substr($2::bytea, width_bucket(id, $1::bigint[]) * 24 - 23, 24)
-    AND pg_postmaster_start_time() = $3::timestamptz
-    AND (SELECT events.outbox_fence($4::text, $5::bigint))
-    AND (
-        SELECT set_config('lock_timeout', '1s', true)
-            || CASE
-                WHEN NOT $6::boolean
-                THEN set_config('synchronous_commit', 'off', true)
-                ELSE 'as it is'
-            END
-    ) IS NOT NULL
-`
-
-type MarkRecognisedParams struct {
-	Ids          []int64
-	Marks        []byte
-	Server       pgtype.Timestamptz
-	Subscriber   string
-	Registration int64
-	Durable      bool
-}
-
-// Like MarkPublishedBatch, but updates only rows that are still the events that were fetched. A
-// failover can reuse their ids: see poller/internal/settle/identity.go. It includes the check of
-// Fence.
-//
-//	ids     In ascending order, because width_bucket finds an id's position by binary search.
-//	marks   24 bytes for each id: the event's occurred_at and aggregate_id in binary form.
-//	server  The start time of the server from which the events were fetched.
-func (q *Queries) MarkRecognised(ctx context.Context, arg MarkRecognisedParams) (int64, error) {
-	result, err := q.db.Exec(ctx, MarkRecognised,
-		arg.Ids,
-		arg.Marks,
-		arg.Server,
-		arg.Subscriber,
-		arg.Registration,
-		arg.Durable,
-	)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected(), nil
-}
-
-const MarkRecognisedRange = `-- name: MarkRecognisedRange :execrows
-UPDATE events.outbox
-SET published_at = now()
-WHERE id BETWEEN $1::bigint AND $2::bigint
-    AND COALESCE(published_at, 'infinity') = 'infinity'
-    AND CASE
-        WHEN id BETWEEN $1::bigint AND $2::bigint
-        THEN timestamptz_send(occurred_at) || uuid_send(aggregate_id)
-            = substr($3::bytea, (id - $1::bigint)::int * 24 + 1, 24)
-    END
-    AND pg_postmaster_start_time() = $4::timestamptz
-    AND (SELECT events.outbox_fence($5::text, $6::bigint))
-    AND (
-        SELECT set_config('lock_timeout', '1s', true)
-            || CASE
-                WHEN NOT $7::boolean
-                THEN set_config('synchronous_commit', 'off', true)
-                ELSE 'as it is'
-            END
-    ) IS NOT NULL
-`
-
-type MarkRecognisedRangeParams struct {
-	FirstID      int64
-	LastID       int64
-	Marks        []byte
-	Server       pgtype.Timestamptz
-	Subscriber   string
-	Registration int64
-	Durable      bool
-}
-
-// Like MarkRecognised, for a batch that covers most of a range of ids, so that one index scan reads
-// the batch. `marks` has 24 bytes for every id of the range. Ids outside the batch have filler
-// bytes that match no event. The CASE repeats the range test to guard the offset into `marks`,
-// because PostgreSQL may evaluate conditions in any order.
-func (q *Queries) MarkRecognisedRange(ctx context.Context, arg MarkRecognisedRangeParams) (int64, error) {
-	result, err := q.db.Exec(ctx, MarkRecognisedRange,
-		arg.FirstID,
-		arg.LastID,
-		arg.Marks,
-		arg.Server,
-		arg.Subscriber,
-		arg.Registration,
-		arg.Durable,
-	)
-	if err != nil {
-		return 0, err
-	}
-	return result.RowsAffected(), nil
-}
-
-const MarkRetryBatch = `-- name: MarkRetryBatch :many
-UPDATE events.outbox o
-SET retry_count = failure.new_count,
-    last_error = failure.last_error,
-    next_retry_at = now() + failure.delay_us * interval '1 microsecond'
-FROM (
-    SELECT
-        unnest((SELECT $1::bigint[])) AS id,
-        unnest((SELECT $2::int[])) AS retry_count,
-        unnest((SELECT $3::int[])) AS new_count,
-        unnest((SELECT $4::text[])) AS last_error,
-        unnest((SELECT $5::bigint[])) AS delay_us
-) failure
-WHERE o.id = failure.id
-    AND o.retry_count = failure.retry_count
-    AND COALESCE(o.published_at, 'infinity') = 'infinity'
-RETURNING o.id, o.next_retry_at
-`
-
-type MarkRetryBatchParams struct {
-	Ids         []int64
-	RetryCounts []int32
-	NewCounts   []int32
-	LastErrors  []string
-	DelaysUs    []int64
-}
-
-type MarkRetryBatchRow struct {
-	ID          int64
-	NextRetryAt pgtype.Timestamptz
-}
-
-// Records failed attempts, schedules their retries, and returns the times of those retries.
-// retry_counts has the counts that were fetched, and new_counts the counts to store. Delays are in
-// microseconds.
-func (q *Queries) MarkRetryBatch(ctx context.Context, arg MarkRetryBatchParams) ([]MarkRetryBatchRow, error) {
-	rows, err := q.db.Query(ctx, MarkRetryBatch,
-		arg.Ids,
-		arg.RetryCounts,
-		arg.NewCounts,
-		arg.LastErrors,
-		arg.DelaysUs,
-	)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []MarkRetryBatchRow{}
-	for rows.Next() {
-		var i MarkRetryBatchRow
-		if err := rows.Scan(&i.ID, &i.NextRetryAt); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
 const ServerStarted = `-- name: ServerStarted :one
+
 SELECT pg_postmaster_start_time()::timestamptz
 `
 
+// The checks with which poller/internal/settle finds out why it could not write a batch of
+// outcomes. They run on the connection pool, whose planner settings the worker does not control. A
+// (SELECT) around an array hides its length, which keeps the planner from a sequential scan.
 // Returns the server's start time, which changes with a restart or a failover.
 func (q *Queries) ServerStarted(ctx context.Context) (pgtype.Timestamptz, error) {
 	row := q.db.QueryRow(ctx, ServerStarted)

@@ -13,32 +13,18 @@ import (
 
 const AnyNew = `-- name: AnyNew :execrows
 SELECT
-WHERE CASE
-    WHEN $1::boolean THEN EXISTS (
-        SELECT FROM events.outbox o
-        WHERE o.id > $2::bigint
-        ORDER BY o.id
-        OFFSET 0
-    )
-    ELSE EXISTS (
-        SELECT FROM events.outbox u
-        WHERE u.published_at IS NULL
-            AND u.id > $2::bigint
-        ORDER BY u.id
-        OFFSET 0
-    )
-END
+WHERE EXISTS (
+    SELECT FROM events.outbox o
+    WHERE o.id > $1::bigint
+    ORDER BY o.id
+    OFFSET 0
+)
 `
 
-type AnyNewParams struct {
-	Named  bool
-	Cursor int64
-}
-
-// Returns a row without columns if FetchNew or FetchNewOfGroup would find an event.
-// Index: outbox_unpublished_idx or outbox_pkey.
-func (q *Queries) AnyNew(ctx context.Context, arg AnyNewParams) (int64, error) {
-	result, err := q.db.Exec(ctx, AnyNew, arg.Named, arg.Cursor)
+// Returns a row without columns if FetchNew would find an event.
+// Index: outbox_pkey.
+func (q *Queries) AnyNew(ctx context.Context, cursor int64) (int64, error) {
+	result, err := q.db.Exec(ctx, AnyNew, cursor)
 	if err != nil {
 		return 0, err
 	}
@@ -52,40 +38,27 @@ SELECT rtrim(string_agg(COALESCE((
     FROM (
         SELECT d.at, d.id, d.aggregate_id, row_number() OVER (ORDER BY d.at DESC, d.id DESC ROWS CURRENT ROW) AS nth
         FROM (
-            (
-                SELECT e.next_retry_at AS at, e.id, e.aggregate_id
-                FROM events.outbox e
-                WHERE NOT $1::boolean
-                    AND e.published_at IS NULL
-                    AND e.next_retry_at <= now()
-                ORDER BY e.next_retry_at DESC, e.id DESC
-                LIMIT 1000
-            )
-            UNION ALL
-            (
-                SELECT o.next_retry_at, o.outbox_id, o.aggregate_id
-                FROM events.outbox_owed o
-                WHERE o.subscriber = request.name
-                    AND o.next_retry_at <= now()
-                ORDER BY o.next_retry_at DESC, o.outbox_id DESC
-                LIMIT 1000
-            )
+            SELECT o.next_retry_at AS at, o.outbox_id AS id, o.aggregate_id
+            FROM events.outbox_owed o
+            WHERE o.subscriber = request.name
+                AND o.next_retry_at <= now()
+            ORDER BY o.next_retry_at DESC, o.outbox_id DESC
+            LIMIT 1000
         ) d
     ) due
-    WHERE ($2::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 0
+    WHERE ($1::bigint >> (uuid_hash(due.aggregate_id) & 63)) & 1 = 0
         OR due.nth = 1000
     LIMIT 1
 ), '-'), ''), 's')::text AS scans
 FROM (
     SELECT
-        unnest($3::text[]) AS name,
-        unnest($4::timestamptz[]) AS after_time,
-        unnest($5::bigint[]) AS after_id
+        unnest($2::text[]) AS name,
+        unnest($3::timestamptz[]) AS after_time,
+        unnest($4::bigint[]) AS after_id
 ) request
 `
 
 type DueScannedParams struct {
-	Named      bool
 	Others     int64
 	Names      []string
 	AfterTimes []pgtype.Timestamptz
@@ -96,10 +69,9 @@ type DueScannedParams struct {
 // FetchDue. The arrays are parallel, and the result has a character for each element: 's' if the
 // retry is scanned, 'u' if it is unscanned, or '-' if there is none. If the last 1,000 due retries
 // all belong to other workers, the first of those counts. Each 's' at the end is left out.
-// Indexes: outbox_owed_due_idx, outbox_retry_due_idx.
+// Index: outbox_owed_due_idx.
 func (q *Queries) DueScanned(ctx context.Context, arg DueScannedParams) (string, error) {
 	row := q.db.QueryRow(ctx, DueScanned,
-		arg.Named,
 		arg.Others,
 		arg.Names,
 		arg.AfterTimes,
@@ -161,23 +133,12 @@ FROM (
         SELECT
             r.name, r.erasures, r.registration, r.since, r.paused_at, r.walked,
             r.unread, r.anchor_id, r.anchor_at,
-            LEAST(
-                (
-                    SELECT o.next_retry_at
-                    FROM events.outbox_owed o
-                    WHERE o.subscriber = r.name
-                    ORDER BY o.next_retry_at
-                    LIMIT 1
-                ),
-                (
-                    SELECT e.next_retry_at
-                    FROM events.outbox e
-                    WHERE NOT $4::boolean
-                        AND e.published_at IS NULL
-                        AND e.next_retry_at IS NOT NULL
-                    ORDER BY e.next_retry_at
-                    LIMIT 1
-                )
+            (
+                SELECT o.next_retry_at
+                FROM events.outbox_owed o
+                WHERE o.subscriber = r.name
+                ORDER BY o.next_retry_at
+                LIMIT 1
             ) AS first_retry_at
         FROM events.outbox_subscriber r
         WHERE r.name = request.name
@@ -200,7 +161,7 @@ FROM (
                 WHERE o.subscriber = ANY (ARRAY[s.name])
                     AND o.onward
                     AND isfinite(o.next_retry_at)
-                    AND ($5::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
+                    AND ($4::bigint >> (uuid_hash(o.aggregate_id) & 63)) & 1 = 0
                 ORDER BY o.subscriber, o.outbox_id
                 OFFSET 0
             ) END AS onward
@@ -213,7 +174,7 @@ CROSS JOIN LATERAL (
         'events.outbox_meta'::regclass::oid::bigint AS table_oid,
         (
             SELECT count(*)
-            FROM unnest($6::int[]) AS p (pid), pg_stat_get_activity(p.pid) a
+            FROM unnest($5::int[]) AS p (pid), pg_stat_get_activity(p.pid) a
             WHERE starts_with(a.application_name, 'outbox/owner')
                 AND a.state_change > now() - interval '2 seconds'
         ) AS active_peers,
@@ -230,7 +191,6 @@ type ReaderStatesParams struct {
 	GroupDigest int64
 	Names       []string
 	Digests     []int64
-	Named       bool
 	Others      int64
 	Peers       []int32
 }
@@ -252,13 +212,12 @@ type ReaderStatesParams struct {
 // `behind` inlines events.outbox_checkpoint, whose call would cost a quarter of the statement. The
 // anchor of an idle subscriber is the newest event, and needs no lookup of its own.
 //
-// Indexes: outbox_pkey, outbox_owed_due_idx, outbox_retry_due_idx, outbox_owed_onward_idx.
+// Indexes: outbox_pkey, outbox_owed_due_idx, outbox_owed_onward_idx.
 func (q *Queries) ReaderStates(ctx context.Context, arg ReaderStatesParams) ([][]byte, error) {
 	rows, err := q.db.Query(ctx, ReaderStates,
 		arg.GroupDigest,
 		arg.Names,
 		arg.Digests,
-		arg.Named,
 		arg.Others,
 		arg.Peers,
 	)

@@ -474,12 +474,12 @@ SELECT
 FROM (
     SELECT w.subscriber
     FROM events.outbox_owed w
-    WHERE w.subscriber > ''
+    WHERE w.subscriber NOT IN ('', 'own-poller')
     UNION
     SELECT m.subscriber
     FROM events.outbox_mark m
 ) n
-LEFT JOIN events.outbox_group g ON starts_with(n.subscriber, g.name || '/')
+LEFT JOIN events.outbox_group g ON g.name <> '' AND starts_with(n.subscriber, g.name || '/')
 ON CONFLICT (name) DO NOTHING
 `
 

@@ -57,11 +57,8 @@ SELECT json_strip_nulls(json_build_object(
             END,
             0
         ) < COALESCE(s.anchor_id, 0)
-        OR (SELECT NOT $2::boolean) AND EXISTS (
-            SELECT FROM unnest(unpublished.unmarked || slice.unmarked) AS u (id)
-            WHERE s.group_name <> ''
-                OR (SELECT e.next_retry_at IS NULL FROM events.outbox e WHERE e.id = u.id)
-        ),
+        OR (SELECT NOT $2::boolean)
+            AND cardinality(unpublished.unmarked || slice.unmarked) > 0,
         false
     ),
     'missed', NULLIF(unpublished.unmarked || slice.unmarked, '{}'),
@@ -109,8 +106,7 @@ type CheckCheckpointParams struct {
 //     true if that is another position.
 //   - The unpublished events after the id after_unpublished, up to swept_unpublished.
 //
-// With ignore_pending, `wrong` depends on the sequence alone. The sweep sets it, because its plan
-// can be too old for the lookup.
+// With ignore_pending, `wrong` depends on the sequence alone.
 //
 // The result is JSON (see internal/pg/pgjson). It omits what is false or empty, and the position of
 // a scan that has reached the end.
@@ -177,7 +173,6 @@ WITH anchored AS MATERIALIZED (
 )
 SELECT
     s.name, s.since, s.anchor_at,
-    (s.group_name <> '')::boolean AS named,
     (s.name IN (SELECT v.name FROM anchored v))::boolean AS valid,
     s.unread::text AS unread,
     ARRAY(
@@ -230,7 +225,6 @@ type CheckpointsRow struct {
 	Name          string
 	Since         pgtype.Timestamptz
 	AnchorAt      pgtype.Timestamptz
-	Named         bool
 	Valid         bool
 	Unread        string
 	Bounds        []int64
@@ -266,7 +260,6 @@ func (q *Queries) Checkpoints(ctx context.Context, arg CheckpointsParams) ([]Che
 			&i.Name,
 			&i.Since,
 			&i.AnchorAt,
-			&i.Named,
 			&i.Valid,
 			&i.Unread,
 			&i.Bounds,
@@ -628,7 +621,6 @@ present AS MATERIALIZED (
                 ORDER BY d.id
                 OFFSET 0
             ) dead
-            WHERE $7::boolean
         )) AS id
         FROM unpublished u
     ) i
@@ -688,7 +680,6 @@ type ScanUnmarkedParams struct {
 	Ids             string
 	Most            int32
 	OnlyUnpublished bool
-	Named           bool
 }
 
 type ScanUnmarkedRow struct {
@@ -704,8 +695,7 @@ type ScanUnmarkedRow struct {
 
 // Does the work of events.outbox_scan for several subscribers of a group, and reads the events only
 // once. It scans about `most` rows of the multirange `ids`, which must end below the largest
-// bigint. For each of `names`, `sinces` has the start time, and `wanted` its part of `ids`. The
-// unnamed group must set only_unpublished.
+// bigint. For each of `names`, `sinces` has the start time, and `wanted` its part of `ids`.
 //
 //	reached    The id at which the scan has stopped, or the last of `ids`.
 //	newest_id  With newest_at, the newest event up to `reached`.
@@ -730,7 +720,6 @@ func (q *Queries) ScanUnmarked(ctx context.Context, arg ScanUnmarkedParams) (Sca
 		arg.Ids,
 		arg.Most,
 		arg.OnlyUnpublished,
-		arg.Named,
 	)
 	var i ScanUnmarkedRow
 	err := row.Scan(
@@ -766,58 +755,48 @@ SELECT
     COALESCE(s.reached, -9223372036854775807)::bigint AS id,
     ''::text AS aggregate_type,
     '00000000-0000-0000-0000-000000000000'::uuid AS aggregate_id,
-    ''::text AS event_type,
-    false AS retry
+    ''::text AS event_type
 FROM slice s
 UNION ALL
-SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.retry
+SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type
 FROM (
     SELECT i.id
     FROM (SELECT unnest(s.unmarked) AS id FROM slice s) i
     WHERE NOT i.id <@ (SELECT $5::text::int8multirange)
 ) u
 CROSS JOIN LATERAL (
-    SELECT
-        o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.next_retry_at,
-        o.next_retry_at IS NOT NULL AND NOT $6::boolean AS retry
+    SELECT o.id, o.aggregate_type, o.aggregate_id, o.event_type
     FROM events.outbox o
     WHERE o.id = ANY (ARRAY[u.id])
     ORDER BY o.id
     OFFSET 0
 ) e
-WHERE ($7::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
-    AND (NOT e.retry OR e.next_retry_at <= now() AND NOT $8::boolean)
+WHERE ($6::bigint >> (uuid_hash(e.aggregate_id) & 63)) & 1 = 0
     AND (
         e.id <@ (
-            (SELECT jsonb_object($9::text[]))
+            (SELECT jsonb_object($7::text[]))
                 ->> (e.aggregate_id::text || e.aggregate_type)
         )::int8range
     ) IS NOT TRUE
     AND NOT (
-        $10::boolean
+        $8::boolean
         AND EXISTS (
             SELECT FROM events.outbox_blockers(
-                $1::text,
-                $6::boolean,
-                e.aggregate_type, e.aggregate_id,
-                -- An event in retry does not block itself.
-                e.id - e.retry::int
+                $1::text, true, e.aggregate_type, e.aggregate_id, e.id
             )
         )
     )
 `
 
 type SweepParams struct {
-	Subscriber  string
-	AfterID     int64
-	UpTo        int64
-	Most        int32
-	KnownIds    string
-	Named       bool
-	Others      int64
-	SkipRetries bool
-	KnownLanes  []string
-	HoldBack    bool
+	Subscriber string
+	AfterID    int64
+	UpTo       int64
+	Most       int32
+	KnownIds   string
+	Others     int64
+	KnownLanes []string
+	HoldBack   bool
 }
 
 type SweepRow struct {
@@ -825,14 +804,13 @@ type SweepRow struct {
 	AggregateType string
 	AggregateID   uuid.UUID
 	EventType     string
-	Retry         bool
 }
 
 // Scans about `most` rows of a subscriber's checkpoint, above after_id and up to up_to. The first
 // row has only the id that the scan has reached, or the position before all ids if it got to up_to.
 //
 // The other rows are unmarked events that the subscriber could handle now, except those that the
-// caller knows. poller_fetch.sql explains `named`, `others`, hold_back, known_ids and known_lanes.
+// caller knows. poller_fetch.sql explains `others`, hold_back, known_ids and known_lanes.
 // Indexes: outbox_pkey, and those of events.outbox_scan and events.outbox_blockers.
 func (q *Queries) Sweep(ctx context.Context, arg SweepParams) ([]SweepRow, error) {
 	rows, err := q.db.Query(ctx, Sweep,
@@ -841,9 +819,7 @@ func (q *Queries) Sweep(ctx context.Context, arg SweepParams) ([]SweepRow, error
 		arg.UpTo,
 		arg.Most,
 		arg.KnownIds,
-		arg.Named,
 		arg.Others,
-		arg.SkipRetries,
 		arg.KnownLanes,
 		arg.HoldBack,
 	)
@@ -859,7 +835,6 @@ func (q *Queries) Sweep(ctx context.Context, arg SweepParams) ([]SweepRow, error
 			&i.AggregateType,
 			&i.AggregateID,
 			&i.EventType,
-			&i.Retry,
 		); err != nil {
 			return nil, err
 		}

@@ -207,7 +207,7 @@ LEFT JOIN LATERAL (
 ) w ON true
 WHERE e.id = ANY ((SELECT $2::bigint[])::bigint[])
 ORDER BY e.id
-FOR KEY SHARE OF e
+FOR NO KEY UPDATE OF e
 `
 
 type ProgressOfParams struct {
@@ -227,8 +227,8 @@ type ProgressOfRow struct {
 	TypesThen []string
 }
 
-// Returns how far a subscriber has got with each of the given events, and keeps the archive from
-// deleting them. types_then has the subscriber's types at the last time that it still had to
+// Returns how far a subscriber has got with each of the given events, and locks them as
+// LockEvents does. types_then has the subscriber's types at the last time that it still had to
 // process the event. If they match and the event is neither unread nor owed, it was handled.
 // history_of and retired_at select the history: the subscriber's own, or one from Retirements.
 // rule:pending
@@ -359,7 +359,7 @@ WITH
 reader AS MATERIALIZED (
     SELECT
         s.name, s.since,
-        CASE s.group_name WHEN '' THEN '{(,)}' ELSE events.outbox_checkpoint(s.name) END
+        events.outbox_checkpoint(s.name)
             * int8multirange(
                 int8range(LEAST($3::bigint, 9223372036854775806), NULL, '()')
             ) AS ids
@@ -370,24 +370,11 @@ page AS MATERIALIZED (
     SELECT e.id, e.event_type, e.published_at
     FROM reader, events.outbox_ranges(reader.ids) r
     CROSS JOIN LATERAL (
-        (
-            SELECT u.id, u.event_type, u.published_at
-            FROM events.outbox u
-            WHERE reader.since = 'infinity'
-                AND u.published_at IS NULL
-                AND u.id BETWEEN r.first_id AND r.last_id
-            ORDER BY u.id
-            LIMIT $5::bigint
-        )
-        UNION ALL
-        (
-            SELECT a.id, a.event_type, a.published_at
-            FROM events.outbox a
-            WHERE reader.since < 'infinity'
-                AND a.id BETWEEN r.first_id AND r.last_id
-            ORDER BY a.id
-            LIMIT $5::bigint
-        )
+        SELECT a.id, a.event_type, a.published_at
+        FROM events.outbox a
+        WHERE a.id BETWEEN r.first_id AND r.last_id
+        ORDER BY a.id
+        LIMIT $5::bigint
     ) e
     LIMIT $5::bigint
 )
@@ -420,9 +407,9 @@ type UnreadEventsRow struct {
 // Scans a page of events, and returns the ids of those that a subscriber has yet to read and whose
 // type matches `included` but not `excluded`. Pass last_id as after_id to get the next page.
 // rule:pending
-// Indexes: outbox_pkey, outbox_unpublished_idx, outbox_mark_pkey.
-// reader: the ids to scan. A checkpoint of the unnamed group ignores published events.
-// page: the next events. Only one branch of the UNION ALL runs.
+// Indexes: outbox_pkey, outbox_mark_pkey.
+// reader: the ids to scan.
+// page: the next events.
 func (q *Queries) UnreadEvents(ctx context.Context, arg UnreadEventsParams) (UnreadEventsRow, error) {
 	row := q.db.QueryRow(ctx, UnreadEvents,
 		arg.Included,

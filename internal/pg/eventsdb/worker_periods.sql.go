@@ -69,13 +69,9 @@ SELECT
         SELECT s.since
         FROM events.outbox_subscriber s
         WHERE s.name = $1::text
-            AND s.group_name <> ''
+            AND s.since < 'infinity'
     ), now()),
-    CASE
-        WHEN $2::text <> ''
-            AND $3::text[] = '{}'
-        THEN (SELECT u.ids FROM unpublished u)
-    END
+    CASE WHEN $3::text[] = '{}' THEN (SELECT u.ids FROM unpublished u) END
 FROM unmarked, dead
 `
 
@@ -90,7 +86,7 @@ type BeginPeriodParams struct {
 
 // Starts a subscriber's next period. from_id is the lowest id that can still be committed.
 //
-// For a new subscriber of a named group, it also stores the ids of the unpublished events. `since`
+// For a new subscriber, it also stores the ids of the unpublished events. `since`
 // comes from clock_timestamp(), and so is later than this statement's snapshot. The stored ids
 // therefore include every existing event whose published_at is set after `since`.
 //

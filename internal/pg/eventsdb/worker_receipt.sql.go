@@ -54,8 +54,7 @@ const MissingReceipts = `-- name: MissingReceipts :many
 SELECT
     d.position,
     COALESCE((
-        SELECT (e.published_at IS NULL OR $1::boolean)
-            AND NOT EXISTS (SELECT FROM events.outbox_bit(d.subscriber, e.id))
+        SELECT NOT EXISTS (SELECT FROM events.outbox_bit(d.subscriber, e.id))
             OR EXISTS (
                 SELECT FROM events.outbox_owed w
                 WHERE w.aggregate_type = e.aggregate_type
@@ -69,9 +68,9 @@ SELECT
     ), false)::boolean AS undelivered
 FROM (
     SELECT
-        generate_subscripts($2::bigint[], 1)::int AS position,
-        unnest($2::bigint[]) AS id,
-        unnest($3::text[]) AS subscriber
+        generate_subscripts($1::bigint[], 1)::int AS position,
+        unnest($1::bigint[]) AS id,
+        unnest($2::text[]) AS subscriber
 ) d
 WHERE (
     SELECT true FROM events.outbox_receipt r WHERE r.outbox_id = d.id AND r.subscriber = d.subscriber
@@ -79,7 +78,6 @@ WHERE (
 `
 
 type MissingReceiptsParams struct {
-	Named       bool
 	Ids         []int64
 	Subscribers []string
 }
@@ -93,7 +91,7 @@ type MissingReceiptsRow struct {
 // `undelivered` says whether events.outbox_complete would let a handler's transaction go ahead.
 // Indexes: outbox_receipt_pkey, outbox_pkey, outbox_mark_pkey, outbox_owed_aggregate_idx.
 func (q *Queries) MissingReceipts(ctx context.Context, arg MissingReceiptsParams) ([]MissingReceiptsRow, error) {
-	rows, err := q.db.Query(ctx, MissingReceipts, arg.Named, arg.Ids, arg.Subscribers)
+	rows, err := q.db.Query(ctx, MissingReceipts, arg.Ids, arg.Subscribers)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +140,6 @@ WHERE s.name = $1::text
             AND NOT e.event_type LIKE ANY ($2::text[])
         FROM events.outbox e
         WHERE e.id = r.outbox_id
-            AND (s.group_name <> '' OR e.next_retry_at IS DISTINCT FROM 'infinity')
     )
     AND NOT EXISTS (
         SELECT FROM events.outbox_owed w

@@ -69,7 +69,12 @@ failed AS MATERIALIZED (
         AND COALESCE(o.published_at, 'infinity') = 'infinity'
         AND o.next_retry_at IS NOT NULL
         AND o.event_type LIKE ANY ($2::text[])
-    FOR NO KEY UPDATE SKIP LOCKED
+        AND (
+            o.next_retry_at = 'infinity'
+            AND o.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)
+        ) IS NOT TRUE
+    ORDER BY o.id
+    FOR NO KEY UPDATE
 ),
 owed AS (
     INSERT INTO events.outbox_owed (
@@ -77,8 +82,8 @@ owed AS (
         next_retry_at
     )
     SELECT
-        f.id, w.name, f.aggregate_type, f.aggregate_id, false, f.retry_count, f.last_error,
-        f.next_retry_at
+        f.id, w.name, f.aggregate_type, f.aggregate_id, false, COALESCE(f.retry_count, 0),
+        f.last_error, f.next_retry_at
     FROM failed f
     JOIN (
         SELECT
@@ -88,22 +93,17 @@ owed AS (
     WHERE NOT EXISTS (SELECT FROM events.outbox_bit(w.name, f.id))
     ON CONFLICT (outbox_id, subscriber) DO NOTHING
     RETURNING outbox_id, subscriber
-),
-marked AS (
-    INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
-    SELECT
-        d.subscriber,
-        d.outbox_id >> 10,
-        bit_or(set_bit(0::bit(1024), (d.outbox_id & 1023)::int, 1))
-    FROM owed d
-    GROUP BY 1, 2
-    ORDER BY 1, 2
-    ON CONFLICT (subscriber, block) DO UPDATE
-    SET bits = k.bits | EXCLUDED.bits
 )
-UPDATE events.outbox e
-SET next_retry_at = NULL
-WHERE e.id = ANY (ARRAY(SELECT f.id FROM failed f))
+INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
+SELECT
+    d.subscriber,
+    d.outbox_id >> 10,
+    bit_or(set_bit(0::bit(1024), (d.outbox_id & 1023)::int, 1))
+FROM owed d
+GROUP BY 1, 2
+ORDER BY 1, 2
+ON CONFLICT (subscriber, block) DO UPDATE
+SET bits = k.bits | EXCLUDED.bits
 `
 
 type AssignFailuresParams struct {
@@ -112,14 +112,13 @@ type AssignFailuresParams struct {
 	Wanting     []string
 }
 
-// Converts the row failures of the given events into owed rows of the given subscribers. For all
-// other subscribers the events become pending. `wanting` and wanted_types are parallel arrays that
-// pair a subscriber with a pattern.
+// Copies the row failures of the given events to owed rows of the given subscribers, except for
+// adopted dead letters. `wanting` and wanted_types are parallel arrays that pair a subscriber with
+// a pattern.
 // rule:pending
 // Index: outbox_pkey.
 // failed: locks the failed events that one of the subscribers wants.
 // owed: copies each failure to the subscribers that want the event and have not marked it.
-// marked: sets the bits for the new owed rows.
 func (q *Queries) AssignFailures(ctx context.Context, arg AssignFailuresParams) error {
 	_, err := q.db.Exec(ctx, AssignFailures, arg.Ids, arg.WantedTypes, arg.Wanting)
 	return err
@@ -131,8 +130,8 @@ SET since = clock_timestamp()
 WHERE s.name = $1::text
 `
 
-// Makes a new subscriber start with the events that are unpublished now. Its checkpoint was built
-// from the unpublished events a moment earlier, so it contains all of them.
+// Makes a subscriber start with the events that are unpublished now. Its checkpoint must contain
+// all of them that it has not marked.
 func (q *Queries) BeginNow(ctx context.Context, subscriber string) error {
 	_, err := q.db.Exec(ctx, BeginNow, subscriber)
 	return err
@@ -182,7 +181,7 @@ func (q *Queries) BeginWithPeriod(ctx context.Context, arg BeginWithPeriodParams
 const EndNeedlessWalks = `-- name: EndNeedlessWalks :exec
 UPDATE events.outbox_subscriber s
 SET walked = NULL,
-    since = CASE s.group_name WHEN '' THEN 'infinity' ELSE '-infinity' END::timestamptz
+    since = '-infinity'
 WHERE s.name = ANY ($1::text[])
     AND s.walked IS NOT NULL
     AND (
@@ -272,7 +271,7 @@ FROM events.outbox_subscriber s, events.outbox e
 WHERE e.id = $1::bigint
     AND e.published_at IS NULL
     AND s.name <> ALL ($2::text[])
-    AND (s.group_name = '' OR e.event_type LIKE ANY (s.patterns))
+    AND e.event_type LIKE ANY (s.patterns)
     AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
 `
 
@@ -309,7 +308,6 @@ const HandledByAnotherGroup = `-- name: HandledByAnotherGroup :one
 SELECT EXISTS (
     SELECT FROM events.outbox_subscriber s
     WHERE s.group_name <> $1::text
-        AND (s.group_name <> '' OR s.missing_since IS NULL)
         AND (
             $2::text = ANY (s.types)
             OR $3::boolean AND EXISTS (
@@ -351,8 +349,8 @@ SELECT pg_advisory_xact_lock($1::int, 0)
 // Maintains the roster: the registered groups and subscribers. internal/group/roster runs most of
 // these queries when a worker starts or takes over.
 //
-//	walk  A backfill scan that precedes delivery to a subscriber that asks for earlier events or
-//	      was missing. `walked` stores the scan's position.
+//	walk  A backfill scan that precedes delivery to a subscriber that asks for earlier events.
+//	      `walked` stores the scan's position.
 //
 // db/queries/README.md explains the terms and the planner hints.
 // Takes the lock that serialises changes to the roster, until the transaction ends.
@@ -438,8 +436,8 @@ FROM events.outbox_group g
 ORDER BY g.name
 `
 
-// Returns the named groups. `number` is added to the keys of the group's advisory locks. For
-// `stamps`, see SetGroupStamps.
+// Returns the groups that have a row. `number` is added to the keys of the group's advisory locks.
+// For `stamps`, see SetGroupStamps.
 func (q *Queries) RosterGroups(ctx context.Context) ([]OutboxGroup, error) {
 	rows, err := q.db.Query(ctx, RosterGroups)
 	if err != nil {
@@ -466,11 +464,9 @@ SELECT
     COALESCE(s.received, 'null')::jsonb AS received,
     COALESCE(s.registration, 0)::bigint AS registration,
     (s.missing_since IS NOT NULL)::boolean AS missing,
+    (s.since = 'infinity')::boolean AS row_reader,
     (
-        s.walked IS NULL AND CASE s.group_name
-            WHEN '' THEN s.since <> 'infinity'
-            ELSE s.since <> '-infinity' AND events.outbox_checkpoint(s.name) = '{(,)}'
-        END
+        s.walked IS NULL AND isfinite(s.since) AND events.outbox_checkpoint(s.name) = '{(,)}'
     )::boolean AS needs_backfill
 FROM events.outbox_subscriber s
 ORDER BY s.name
@@ -487,6 +483,7 @@ type RosterSubscribersRow struct {
 	Received      []byte
 	Registration  int64
 	Missing       bool
+	RowReader     bool
 	NeedsBackfill bool
 }
 
@@ -513,6 +510,7 @@ func (q *Queries) RosterSubscribers(ctx context.Context) ([]RosterSubscribersRow
 			&i.Received,
 			&i.Registration,
 			&i.Missing,
+			&i.RowReader,
 			&i.NeedsBackfill,
 		); err != nil {
 			return nil, err
@@ -577,7 +575,6 @@ SET types = $1::text[],
         THEN -9223372036854775807
         ELSE s.walked
     END,
-    unread = CASE WHEN s.group_name = '' AND s.since < 'infinity' THEN '{(,)}' ELSE s.unread END,
     missing_since = NULL
 WHERE s.name = $5::text
 `
@@ -592,9 +589,6 @@ type SaveSubscriberParams struct {
 
 // Stores a subscriber's types. It is then no longer missing, because the triggers record new types
 // only for such a subscriber. A running walk starts over if the patterns change.
-//
-// A checkpoint of the unnamed group ignores published events. It is reset while the subscriber
-// still lacks such events, so that the period which a trigger begins includes them.
 func (q *Queries) SaveSubscriber(ctx context.Context, arg SaveSubscriberParams) error {
 	_, err := q.db.Exec(ctx, SaveSubscriber,
 		arg.Types,
@@ -607,39 +601,32 @@ func (q *Queries) SaveSubscriber(ctx context.Context, arg SaveSubscriberParams) 
 }
 
 const SetGroupStamps = `-- name: SetGroupStamps :exec
-UPDATE events.outbox_group
-SET stamps = $1::boolean
-WHERE name = $2::text
+INSERT INTO events.outbox_group (name, number, stamps)
+VALUES ($1::text, 0, $2::boolean)
+ON CONFLICT (name) DO UPDATE
+SET stamps = EXCLUDED.stamps
 `
 
 type SetGroupStampsParams struct {
-	Stamps bool
 	Name   string
+	Stamps bool
 }
 
 // Records whether a group runs a hook (the audit or OnPublished) when it sets published_at. If it
-// does, no other group may set that column.
+// does, no other group may set that column. Only the unnamed group, number 0, can lack its row.
 func (q *Queries) SetGroupStamps(ctx context.Context, arg SetGroupStampsParams) error {
-	_, err := q.db.Exec(ctx, SetGroupStamps, arg.Stamps, arg.Name)
+	_, err := q.db.Exec(ctx, SetGroupStamps, arg.Name, arg.Stamps)
 	return err
 }
 
 const SetMissing = `-- name: SetMissing :exec
 UPDATE events.outbox_subscriber
 SET missing_since = now(),
-    walked = NULL,
-    since = CASE group_name
-        WHEN '' THEN LEAST(since, now())
-        ELSE since
-    END,
-    unread = CASE group_name WHEN '' THEN '{(,)}' ELSE unread END
+    walked = NULL
 WHERE name = ANY ($1::text[])
 `
 
-// Records that the given subscribers are missing. The unnamed group sets published_at without
-// waiting for its missing subscribers, so `since` records the time from which they must catch up.
-// In that group their checkpoints are reset too, because AssignFailures can make failed events
-// pending for them in the meantime.
+// Records that the given subscribers are missing.
 func (q *Queries) SetMissing(ctx context.Context, names []string) error {
 	_, err := q.db.Exec(ctx, SetMissing, names)
 	return err
@@ -648,7 +635,7 @@ func (q *Queries) SetMissing(ctx context.Context, names []string) error {
 const Walk = `-- name: Walk :one
 WITH
 walker AS MATERIALIZED (
-    SELECT s.name, s.group_name <> '' AS named, s.patterns, s.since, s.walked
+    SELECT s.name, s.since, s.walked
     FROM events.outbox_subscriber s
     WHERE s.name = $2::text
         AND s.walked IS NOT NULL
@@ -663,32 +650,11 @@ walker AS MATERIALIZED (
     FOR NO KEY UPDATE OF s SKIP LOCKED
 ),
 slice AS MATERIALIZED (
-    SELECT e.id, e.event_type, e.published_at
+    SELECT e.id, e.published_at
     FROM events.outbox e
     WHERE e.id > (SELECT w.walked FROM walker w)
     ORDER BY e.id
     LIMIT $1::bigint
-),
-undelivered AS MATERIALIZED (
-    SELECT e.id, e.aggregate_type, e.aggregate_id
-    FROM events.outbox e
-    WHERE e.id = ANY (ARRAY(
-        SELECT r.id
-        FROM slice r, walker
-        WHERE CASE
-            WHEN NOT walker.named
-                AND r.published_at >= walker.since
-                AND r.event_type LIKE ANY (walker.patterns)
-            THEN NOT EXISTS (SELECT FROM events.outbox_bit(walker.name, r.id))
-        END
-    ))
-    FOR KEY SHARE OF e
-),
-owed AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT l.id, $2::text, l.aggregate_type, l.aggregate_id, false
-    FROM undelivered l
-    ON CONFLICT (outbox_id, subscriber) DO NOTHING
 ),
 marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
@@ -696,15 +662,8 @@ marked AS (
         $2::text,
         d.id >> 10,
         bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
-    FROM (
-        SELECT l.id
-        FROM undelivered l
-        UNION ALL
-        SELECT r.id
-        FROM slice r, walker
-        WHERE walker.named
-            AND r.published_at < walker.since
-    ) d
+    FROM slice d, walker
+    WHERE d.published_at < walker.since
     GROUP BY 2
     ORDER BY 2
     ON CONFLICT (subscriber, block) DO UPDATE
@@ -712,11 +671,7 @@ marked AS (
 )
 UPDATE events.outbox_subscriber t
 SET walked = reached.id,
-    since = CASE
-        WHEN reached.id IS NOT NULL THEN t.since
-        WHEN walker.named THEN '-infinity'
-        ELSE 'infinity'
-    END
+    since = CASE WHEN reached.id IS NOT NULL THEN t.since ELSE '-infinity' END
 FROM
     walker,
     (
@@ -741,10 +696,8 @@ type WalkRow struct {
 	LastID  int64
 }
 
-// Runs the next page of a subscriber's walk, which SaveSubscriber has started:
-//   - In the unnamed group, a published event that the subscriber has not received gets an owed
-//     row.
-//   - In a named group, an event that was published before `since` is marked.
+// Runs the next page of a subscriber's walk, which SaveSubscriber has started. It marks the events
+// that were published before `since`.
 //
 // The last page returns `ended`. Other pages return the id reached. last_id is the highest id in
 // the table. No row is returned if another replica is running the walk, or if onward rows have yet
@@ -753,10 +706,6 @@ type WalkRow struct {
 // Index: outbox_pkey.
 // walker: locks the subscriber.
 // slice: the next page of events.
-// undelivered: the unmarked events that the normal fetch would not deliver.
-// owed: makes them due now.
-// marked: sets the bits of those events and, in a named group, of the events published before
-// `since`.
 func (q *Queries) Walk(ctx context.Context, arg WalkParams) (WalkRow, error) {
 	row := q.db.QueryRow(ctx, Walk, arg.PageSize, arg.Subscriber)
 	var i WalkRow

@@ -61,7 +61,7 @@ func TestComplete(t *testing.T) {
 	})
 
 	l.simulate("its cost does not grow with the progress of subscribers", 1, func(t *testing.T, s *service) {
-		l.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('crm/sync', 'crm');
+		l.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('crm/sync', 'crm', now());
 			INSERT INTO events.outbox_mark SELECT 'crm/sync', g, ~0::bit(1024) FROM generate_series(1, 20000) g`)
 		defer l.Exec(t, "DELETE FROM events.outbox_subscriber WHERE name = 'crm/sync'")
 		var pages int

@@ -53,11 +53,6 @@ func Count(ctx context.Context, tx pgx.Tx, group string) (b admin.Backlog, err e
 	}
 
 	r = r.ForGroup(group)
-	for _, m := range r.MembersWhere((*states.Member).IsFormer) {
-		// A subscriber that has left the unnamed group does not delay published_at. Treat it as
-		// unregistered, so that only its retries, dead letters and replays are counted.
-		m.Registered = false
-	}
 	counter, err := r.CountEvents(ctx, b.At, inspect.CountAtMost, states.ForMetrics)
 	if err != nil {
 		return b, err

@@ -38,6 +38,22 @@ func TestCountBacklog(t *testing.T) {
 	}
 }
 
+// Another group's backlog and dead letters keep events unpublished that this group has handled.
+func TestCountBacklogLeavesOutOtherGroups(t *testing.T) {
+	t.Parallel()
+	db := fixture.DatabaseWithEvents(t, fixture.IsPending, fixture.IsPending, fixture.IsPending)
+	fixture.RegisterSubscribers(t, db, "mail", "shop/mail", "search/index")
+	fixture.EndRowReaders(t, db)
+	fixture.AddOwedFailure(t, db, "search/index", 1, fixture.OwedDead)
+	for group, subscriber := range map[string]string{"": "mail", "shop": "shop/mail"} {
+		fixture.MarkHandled(t, db, subscriber, 1, 2)
+		b, err := fixture.CountBacklog(t, db, group)
+		if err != nil || b.Pending != 1 || b.OldestPending != 3 || b.Dead != 0 {
+			t.Errorf("group %q: got %+v, error %v, want only event 3", group, b, err)
+		}
+	}
+}
+
 func TestCountBacklogOfSubscribers(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

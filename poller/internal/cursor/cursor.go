@@ -18,7 +18,6 @@ type Cursor struct {
 	watermark watermark
 	unseen    gaps
 	ahead     unmarked
-	mergeGaps bool // see [New]
 	page      pageSize
 	atEnd     bool // the last fetch reached the end of the table
 
@@ -32,11 +31,8 @@ type Cursor struct {
 }
 
 // New returns a cursor at position 0, whose page size grows from initialRows to maxRows.
-//
-// mergeGaps allows the cursor to merge gaps when there are very many. A merged gap includes rows
-// that were already processed, so set it only if the query's index excludes such rows.
-func New(initialRows, maxRows int, mergeGaps bool) Cursor {
-	return Cursor{page: pageSize{initial: initialRows, maximum: maxRows}, mergeGaps: mergeGaps}
+func New(initialRows, maxRows int) Cursor {
+	return Cursor{page: pageSize{initial: initialRows, maximum: maxRows}}
 }
 
 // Position returns the highest id scanned so far.
@@ -56,20 +52,12 @@ func (c *Cursor) SlowHolders() []string { return c.watermark.slow() }
 // to end; see [Cursor.Detached].
 func (c *Cursor) Detach(xids map[string]string) { c.watermark.detach(xids) }
 
-// maxFetchGaps is the number of gaps above which a fetch merges them into one. Gaps accumulate when
-// transactions roll back while the watermark is waiting.
-const maxFetchGaps = 1000
-
 // Gaps returns the ids below the position at which a late commit can appear.
 func (c *Cursor) Gaps() []idrange.Span {
 	if c.reopened {
 		return c.unseen.above(min(c.reopenedFrom, c.watermark.low))
 	}
-	list := c.unseen.above(c.watermark.low)
-	if n := len(list); n > maxFetchGaps && c.mergeGaps {
-		return []idrange.Span{{First: list[0].First, Last: list[n-1].Last}}
-	}
-	return list
+	return c.unseen.above(c.watermark.low)
 }
 
 // Detached returns the ids of the transactions that the watermark does not wait for. After each
@@ -159,9 +147,6 @@ func (c *Cursor) SafeWatermark() int64 {
 // trim drops the gaps that no transaction can fill any more, and those above the position.
 func (c *Cursor) trim() {
 	c.unseen.trim(c.SafeWatermark(), c.position)
-	if c.mergeGaps {
-		c.unseen.mergePairs()
-	}
 }
 
 // NeedsSequenceRead reports whether reading the id sequence could advance the watermark.

@@ -101,7 +101,7 @@ func TestPageSize(t *testing.T) {
 		"a truncated page is no sign of a backlog":     {{200, 7, 1, 50, 11}},
 		"it shrinks to one row while rows do not fit":  {{50, 50, 0, 12, 12}, {12, 12, 0, 3, 3}, {3, 3, 0, 1, 1}, {1, 1, 0, 1, 1}},
 	} {
-		c := New(50, 300, false)
+		c := New(50, 300)
 		c.SetSpans([]idrange.Span{from(1)}, true)
 		expect.Equal(t, "page size", c.PageSize(), 50, "that is the initial size")
 		for _, f := range fetches {

@@ -17,7 +17,7 @@ type reader struct {
 	t *testing.T
 }
 
-func newReader(t *testing.T) *reader { return &reader{Cursor: New(fullPage, fullPage, false), t: t} }
+func newReader(t *testing.T) *reader { return &reader{Cursor: New(fullPage, fullPage), t: t} }
 
 // scenario runs test with a new reader, as a parallel subtest.
 func scenario(t *testing.T, name string, test func(*testing.T, *reader)) {

@@ -7,7 +7,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
-	"github.com/outbox/outbox/internal/lib/idrange"
 )
 
 // TestGaps compares the gaps with the set of ids that have not been seen.
@@ -68,42 +67,6 @@ func TestGaps(t *testing.T) {
 			},
 		})
 	})
-}
-
-func TestManyGapsAreMerged(t *testing.T) {
-	t.Parallel()
-	for name, tc := range map[string]struct {
-		gaps     int
-		mayMerge bool
-		fetched  int  // ranges that a fetch reads
-		repeated bool // whether the id between the first two gaps counts as unseen again
-	}{
-		"up to the limit a fetch reads each gap":          {maxFetchGaps, true, maxFetchGaps, false},
-		"above the limit a fetch reads one range":         {maxFetchGaps + 1, true, 1, false},
-		"up to the limit of memory gaps stay exact":       {maxStoredGaps, true, 1, false},
-		"above the limit of memory neighbours are merged": {maxStoredGaps + 1, true, 1, true},
-		"nothing is merged if that would repeat events":   {maxStoredGaps + 1, false, maxStoredGaps + 1, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r := &reader{Cursor: New(fullPage, fullPage, tc.mayMerge), t: t}
-			even := make([]int64, tc.gaps)
-			for i := range even {
-				even[i] = int64(2*i + 2)
-			}
-			r.fetch(even...)
-
-			got := r.Gaps()
-			last := int64(2*tc.gaps - 1)
-			expect.Equal(t, "number of ranges", len(got), tc.fetched, name)
-			expect.Equal(t, "extent of the ranges", idrange.Span{First: got[0].First, Last: got[len(got)-1].Last}, idrange.Span{First: 1, Last: last}, "no gap may be lost")
-			want := []int64{1, 3, last}
-			if tc.repeated {
-				want = []int64{1, 2, 3, last}
-			}
-			expect.List(t, "late commits", r.LateCommits([]int64{1, 2, 3, 4, last}), want, name)
-		})
-	}
 }
 
 func TestLastingGap(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 func TestEveryCommitIsReadOnce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		m := &model{T: t, cursor: New(2, 6, false), rows: map[int64]rowState{}, open: map[string][]int64{}}
+		m := &model{T: t, cursor: New(2, 6), rows: map[int64]rowState{}, open: map[string][]int64{}}
 		steps := []func(){m.fetch, m.publish, m.publish, m.readSequence, m.detach, m.reload, m.insertAboveSequence}
 		for range 150 {
 			steps[m.choose(len(steps), "step")]()

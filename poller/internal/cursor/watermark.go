@@ -179,9 +179,6 @@ func (w *watermark) rewind(id int64) {
 // transactions are still open, have committed since, or have rolled back.
 type gaps []idrange.Span
 
-// maxStoredGaps limits the gaps that accumulate while a detached transaction stays open.
-const maxStoredGaps = 100_000
-
 // addMissing records the gaps that a fetch has left. The fetch started above the id after, and
 // returned ids in ascending order.
 func (g *gaps) addMissing(after int64, ids []int64) {
@@ -251,16 +248,4 @@ func (g *gaps) trim(low, cursor int64) {
 		i++
 	}
 	*g = (*g)[:i]
-}
-
-// mergePairs halves the number of gaps if it exceeds maxStoredGaps. A merged gap includes the ids
-// between the two originals.
-func (g *gaps) mergePairs() {
-	if len(*g) > maxStoredGaps {
-		merged := make(gaps, 0, len(*g)/2+1)
-		for pair := range slices.Chunk(*g, 2) {
-			merged = append(merged, idrange.Span{First: pair[0].First, Last: pair[len(pair)-1].Last})
-		}
-		*g = merged
-	}
 }

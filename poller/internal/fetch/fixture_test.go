@@ -50,8 +50,7 @@ type fixture struct {
 // scenario runs a subtest that starts with a new source, and without events.
 type scenario func(name string, test func(*testing.T, *fixture))
 
-// scenarios creates a database, on which the subtests of t take turns. Each runs for a named group
-// and for the unnamed group.
+// scenarios creates a database, on which the subtests of t take turns.
 func scenarios(t *testing.T) scenario {
 	t.Helper()
 	shared := fixture{db: pgtest.Database(t), tracer: new(tracer)}
@@ -64,21 +63,17 @@ func scenarios(t *testing.T) scenario {
 	_, err = eventsdb.New(conn).TuneSession(t.Context())
 	expect.NoError(t, err)
 	return func(name string, test func(*testing.T, *fixture)) {
-		t.Run(name, func(t *testing.T) {
-			t.Run("named", func(t *testing.T) { test(t, newFixture(t, shared, "shop", "shop/mail")) })
-			t.Run("unnamed", func(t *testing.T) { test(t, newFixture(t, shared, "", "mail")) })
-		})
+		t.Run(name, func(t *testing.T) { test(t, newFixture(t, shared)) })
 	}
 }
 
-func newFixture(t *testing.T, f fixture, group, subscriber string) *fixture {
+func newFixture(t *testing.T, f fixture) *fixture {
 	f.t = t
-	f.mail = roster.Subscriber{Name: subscriber, Patterns: []string{"Placed"}}
+	f.mail = roster.Subscriber{Name: "shop/mail", Patterns: []string{"Placed"}}
 	f.exec(`DELETE FROM events.outbox_owed; DELETE FROM events.outbox_subscriber;
 		DELETE FROM events.outbox; DELETE FROM events.outbox_action`)
 	f.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
-		VALUES ($1, $2, $3, $3, CASE $2 WHEN '' THEN 'infinity' ELSE '-infinity'::timestamptz END)`,
-		subscriber, group, f.mail.Patterns)
+		VALUES ($1, 'shop', $2, $2, '-infinity')`, f.mail.Name, f.mail.Patterns)
 	origin := &queue.Origin{HandlerContext: t.Context()}
 	err := f.db.Pool.QueryRow(t.Context(), `UPDATE events.outbox_subscriber SET registration = 77 FROM events.outbox_meta m
 		RETURNING registration, m.namespace, m.tableoid::bigint`).Scan(&origin.Registration, &origin.Namespace, &origin.TableOID)
@@ -90,8 +85,7 @@ func newFixture(t *testing.T, f fixture, group, subscriber string) *fixture {
 		Origin:         origin,
 		IDSequence:     "events.outbox_id_seq",
 		BlockOnFailure: true,
-		Named:          group != "",
-		Subscribers:    []string{subscriber},
+		Subscribers:    []string{f.mail.Name},
 	})
 	f.queries = nil
 	return &f
@@ -177,7 +171,7 @@ func (f *fixture) page(req Request) Page {
 
 // reload returns the first ten events of the order's lane.
 func (f *fixture) reload(maxBytes int) ([]*queue.Row, error) {
-	lanes, err := f.Reload(f.t.Context(), f.mail, []queue.Reload{{Key: order}}, 0, 10, maxBytes)
+	lanes, err := f.Reload(f.t.Context(), f.mail, []queue.Reload{{Key: order}}, 10, maxBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,6 @@ func (s *Source) Due(
 ) (page readplan.DuePage, err error) {
 	found, err := session.Query(ctx, s.session, "fetch due retries", s.session.Queries.FetchDue, eventsdb.FetchDueParams{
 		Subscriber:  subscriber,
-		Named:       s.Named,
 		Others:      int64(s.others),
 		AfterTime:   r.AfterTime,
 		AfterID:     r.AfterID,
@@ -58,7 +57,7 @@ func (s *Source) Due(
 // DueScanned compares the due retries in this worker's partitions with the scan of each subscriber.
 // The subscribers must have retries.
 func (s *Source) DueScanned(ctx context.Context, subscribers []string, scans []*readplan.Retries) (list []readplan.Stored, err error) {
-	p := eventsdb.DueScannedParams{Names: subscribers, Named: s.Named, Others: int64(s.others)}
+	p := eventsdb.DueScannedParams{Names: subscribers, Others: int64(s.others)}
 	for _, scan := range scans {
 		p.AfterTimes = append(p.AfterTimes, scan.AfterTime)
 		p.AfterIds = append(p.AfterIds, scan.AfterID)
@@ -75,18 +74,13 @@ func (s *Source) DueScanned(ctx context.Context, subscribers []string, scans []*
 }
 
 // MakeDue makes a page of the subscriber's waiting retries due immediately, and returns their
-// number. The unnamed group can have retries in events.outbox as well as in events.outbox_owed.
+// number.
 func (s *Source) MakeDue(ctx context.Context, subscriber string, limit int) (n int64, err error) {
 	err = s.session.RunWrite(ctx, "make retries due", func(ctx context.Context) (err error) {
 		n, err = s.session.Queries.HurryOwed(ctx, eventsdb.HurryOwedParams{
 			Subscriber: subscriber,
 			PageSize:   int64(limit),
 		})
-		if err != nil || s.Named {
-			return err
-		}
-		inOutbox, err := s.session.Queries.HurryRetries(ctx, int64(limit))
-		n += inOutbox
 		return err
 	})
 	return n, err
@@ -143,12 +137,6 @@ func (s *Source) Recall(ctx context.Context, subscriber string, recalls []flow.R
 		p.RetryCounts = append(p.RetryCounts, r.Failures)
 	}
 	return s.session.RunWrite(ctx, "recall retries", func(ctx context.Context) error {
-		if err := s.session.Queries.RecallOwed(ctx, p); err != nil || s.Named {
-			return err
-		}
-		return s.session.Queries.RecallRetries(ctx, eventsdb.RecallRetriesParams{
-			Ids:         p.Ids,
-			RetryCounts: p.RetryCounts,
-		})
+		return s.session.Queries.RecallOwed(ctx, p)
 	})
 }

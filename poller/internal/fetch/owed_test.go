@@ -14,22 +14,21 @@ import (
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
 
-// waitingRetries gives events 1 and 2 a retry in an owed row, and event 3 one in its own row.
+// waitingRetries gives the subscriber retries of events 1 and 2, and another one of event 3.
 func (f *fixture) waitingRetries() {
 	f.insert(order, 1, 2, 3)
 	f.owe(waiting, 1, 2)
-	f.exec("UPDATE events.outbox SET retry_count = 3, next_retry_at = " + waiting + " WHERE id = 3")
+	f.exec(`INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('crm/sync', 'crm', '-infinity');
+		INSERT INTO events.outbox_owed SELECT id, 'crm/sync', aggregate_type, aggregate_id, false, 3, 'no', ` + waiting + `
+		FROM events.outbox WHERE id = 3`)
 }
 
-// wantDue checks which of those retries are due. Event 3 belongs to the unnamed group alone.
+// wantDue checks which of those retries are due.
 func (f *fixture) wantDue(want ...int64) {
 	f.t.Helper()
-	if !f.Named {
-		want = append(want, 3)
-	}
 	var got []int64
-	err := f.db.Pool.QueryRow(f.t.Context(), `SELECT ARRAY(SELECT id FROM events.outbox WHERE next_retry_at <= now()
-		UNION SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at <= now() ORDER BY 1)`).Scan(&got)
+	err := f.db.Pool.QueryRow(f.t.Context(), `SELECT ARRAY(
+		SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at <= now() ORDER BY 1)`).Scan(&got)
 	expect.NoError(f.t, err)
 	expect.Items(f.t, "due retries", got, want...)
 }
@@ -60,16 +59,12 @@ func TestOwed(t *testing.T) {
 		expect.Equal(t, "rounded NextIn", page.NextIn.Round(time.Hour), time.Hour)
 		expect.Equal(t, "HasDead", page.HasDead, true)
 	})
-	run("MakeDue ends the wait of the group's own retries, and counts them", func(t *testing.T, f *fixture) {
+	run("MakeDue ends the wait of the subscriber's own retries, and counts them", func(t *testing.T, f *fixture) {
 		f.waitingRetries()
 		n, err := f.MakeDue(t.Context(), f.mail.Name, ample)
 		expect.NoError(t, err)
 		f.wantDue(1, 2)
-		want := int64(3)
-		if f.Named {
-			want = 2
-		}
-		expect.Equal(t, "count", n, want)
+		expect.Equal(t, "count", n, 2)
 		f.FailEach(t, func() error {
 			_, err := f.MakeDue(t.Context(), f.mail.Name, ample)
 			return err

@@ -98,17 +98,22 @@ func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 		}
 	}
 	var foundLate []int64
+	patterns := patternsOf(req.Readers)
+	others := int64(s.others)
+	limit := int64(req.Limit)
 	perRow := BytesPerRow(req.Limit, req.MaxBytes)
 	rows, err := s.read(ctx, perRow, req.MaxBytes, func(payloadLimit int64) ([]*queue.Row, error) {
 		switch {
 		case !tail:
 			return s.fetchSpans(ctx, req, payloadLimit, &foundLate)
 		case len(req.Blockable) > 0:
-			return s.fetchTail(ctx, req, payloadLimit, after, lateIDs)
+			return s.query(ctx, "fetch the tail", req, nil, eventsdb.FetchTail,
+				int32(len(req.Readers)), payloadLimit, patterns, others, req.Blockable, lateIDs, after, limit)
 		case len(lateIDs) > 0:
-			return s.fetchNewAndLate(ctx, req, payloadLimit, after, lateIDs)
+			return s.query(ctx, "fetch new and late", req, nil, eventsdb.FetchNewAndLate,
+				payloadLimit, others, patterns, lateIDs, after, limit)
 		default:
-			return s.fetchNew(ctx, req, payloadLimit, after)
+			return s.query(ctx, "fetch new", req, nil, eventsdb.FetchNew, payloadLimit, others, patterns, after, limit)
 		}
 	})
 	p := Page{LateIDs: foundLate, Rows: rows}
@@ -127,7 +132,7 @@ func (s *Source) Page(ctx context.Context, req Request) (Page, error) {
 // before the next event.
 func (s *Source) anyNew(ctx context.Context, after int64) (found bool, err error) {
 	err = s.session.RunUnconfirmed(ctx, "fetch new", func(ctx context.Context) error {
-		rows, err := s.session.Queries.AnyNew(ctx, eventsdb.AnyNewParams{Named: s.Named, Cursor: after})
+		rows, err := s.session.Queries.AnyNew(ctx, after)
 		found = rows > 0
 		return err
 	})
@@ -138,46 +143,6 @@ func (s *Source) anyNew(ctx context.Context, after int64) (found bool, err error
 // then is [Page.Retried] reliable.
 func (s *Source) ListensForRetries() bool { return s.session.ListensForRetries() }
 
-// fetchNew reads only new rows, without checking whether they are blocked.
-func (s *Source) fetchNew(ctx context.Context, req Request, payloadLimit, after int64) ([]*queue.Row, error) {
-	others := int64(s.others)
-	limit := int64(req.Limit)
-	if s.Named {
-		return s.query(ctx, "fetch new", req, nil, eventsdb.FetchNewOfGroup,
-			payloadLimit, others, patternsOf(req.Readers), after, limit)
-	}
-	return s.query(ctx, "fetch new", req, nil, eventsdb.FetchNew, payloadLimit, others, after, limit)
-}
-
-// fetchNewAndLate is like fetchNew, but also reads the rows with lateIDs.
-func (s *Source) fetchNewAndLate(
-	ctx context.Context, req Request, payloadLimit, after int64, lateIDs []int64,
-) ([]*queue.Row, error) {
-	others := int64(s.others)
-	limit := int64(req.Limit)
-	if s.Named {
-		return s.query(ctx, "fetch new and late", req, nil, eventsdb.FetchNewAndLateOfGroup,
-			payloadLimit, others, patternsOf(req.Readers), lateIDs, after, limit)
-	}
-	return s.query(ctx, "fetch new and late", req, nil, eventsdb.FetchNewAndLate,
-		payloadLimit, others, lateIDs, after, limit)
-}
-
-// fetchTail is like fetchNewAndLate, but also checks whether each row is blocked.
-func (s *Source) fetchTail(
-	ctx context.Context, req Request, payloadLimit, after int64, lateIDs []int64,
-) ([]*queue.Row, error) {
-	readers := int32(len(req.Readers))
-	others := int64(s.others)
-	limit := int64(req.Limit)
-	if s.Named {
-		return s.query(ctx, "fetch the tail", req, nil, eventsdb.FetchTailOfGroup,
-			readers, payloadLimit, patternsOf(req.Readers), others, req.Blockable, lateIDs, after, limit)
-	}
-	return s.query(ctx, "fetch the tail", req, nil, eventsdb.FetchTail,
-		readers, payloadLimit, others, req.Blockable, lateIDs, after, limit)
-}
-
 // fetchSpans serves any request. For late commits it reads only the ids, into lateIDs.
 func (s *Source) fetchSpans(
 	ctx context.Context, req Request, payloadLimit int64, lateIDs *[]int64,
@@ -185,7 +150,7 @@ func (s *Source) fetchSpans(
 	gapsFrom, gapsTo := spanBounds(req.Gaps)
 	from, to := spanBounds(req.Spans)
 	return s.query(ctx, "fetch unpublished", req, lateIDs, eventsdb.FetchPage,
-		gapsFrom, gapsTo, s.Named, int64(s.others), int32(len(req.Readers)), payloadLimit,
+		gapsFrom, gapsTo, int64(s.others), int32(len(req.Readers)), payloadLimit,
 		patternsOf(req.Readers), req.Blockable, from, to, int64(req.Limit))
 }
 

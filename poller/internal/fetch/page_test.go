@@ -59,10 +59,6 @@ func TestPage(t *testing.T) {
 		f.insert(user, 2, 5)
 		f.leaveToOtherReplica(user)
 		f.owe(waiting, 6)
-		ofGroup := ""
-		if f.Named {
-			ofGroup = "OfGroup"
-		}
 		req := f.request(3)
 		req.Limit = 3
 		fetchWith := func(query, lastRow string, lateIDs ...int64) Page {
@@ -73,15 +69,15 @@ func TestPage(t *testing.T) {
 			expect.Items(t, "late ids of "+query, page.LateIDs, lateIDs...)
 			return page
 		}
-		fetchWith("FetchNew"+ofGroup, "6")
+		fetchWith("FetchNew", "6")
 
 		req.Gaps = spans(2, 3)
-		page := fetchWith("FetchNewAndLate"+ofGroup, "6", 3)
+		page := fetchWith("FetchNewAndLate", "6", 3)
 		expect.Items(t, "late rows", describe(page.LateRows), "3")
 		expect.Items(t, "late ids of other replicas", page.OtherLateIDs, 2)
 
 		req.Blockable = f.Subscribers
-		fetchWith("FetchTail"+ofGroup, "6 blocked without payload", 3)
+		fetchWith("FetchTail", "6 blocked without payload", 3)
 
 		req.Spans = spans(4, 5, 7, 9)
 		fetchWith("FetchPage", "7 blocked without payload", 3)
@@ -89,14 +85,10 @@ func TestPage(t *testing.T) {
 		// The cheapest query has fewer columns. Its rows must inherit nothing from the last page.
 		expect.Items(t, "rows of a later page", describe(f.page(f.request(6)).Rows), "7")
 	})
-	run("only a named group reads published events", func(t *testing.T, f *fixture) {
+	run("published events are read too", func(t *testing.T, f *fixture) {
 		f.insert(order, 1)
 		f.exec("UPDATE events.outbox SET published_at = now()")
-		var want []string
-		if f.Named {
-			want = []string{"1 published"}
-		}
-		expect.Items(t, "rows", describe(f.page(f.request(0)).Rows), want...)
+		expect.Items(t, "rows", describe(f.page(f.request(0)).Rows), "1 published")
 	})
 	run("a notice of a retry is reported once, and reveals a reset", func(t *testing.T, f *fixture) {
 		expect.NoError(t, f.session.Listen(t.Context()))
@@ -134,12 +126,12 @@ func TestPage(t *testing.T) {
 	})
 	run("a column that cannot be decoded fails the page", func(t *testing.T, f *fixture) {
 		f.insert(order, 1)
-		f.exec("ALTER TABLE events.outbox ALTER retry_count DROP NOT NULL; UPDATE events.outbox SET retry_count = NULL")
+		f.exec("ALTER TABLE events.outbox ALTER aggregate_id DROP NOT NULL; UPDATE events.outbox SET aggregate_id = NULL")
 		req := f.request(0)
 		req.Spans = spans(1, 1)
 		_, err := f.Page(t.Context(), req)
-		if !strings.Contains(fmt.Sprint(err), "read column retry_count") {
-			t.Errorf("error = %v, want one that names the column retry_count", err)
+		if !strings.Contains(fmt.Sprint(err), "read column state") {
+			t.Errorf("error = %v, want one that names the column state", err)
 		}
 	})
 }

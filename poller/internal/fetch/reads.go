@@ -26,7 +26,7 @@ type Unread struct {
 
 // Unmarked returns up to limit ranges above each of positions, in the order of positions.
 func (s *Source) Unmarked(ctx context.Context, positions []Position, limit int) ([]Unread, error) {
-	params := eventsdb.UnmarkedSpansParams{Named: s.Named, Most: int32(limit)}
+	params := eventsdb.UnmarkedSpansParams{Most: int32(limit)}
 	unread := make([]Unread, len(positions))
 	var requested []*Unread
 	for i, p := range positions {
@@ -62,7 +62,6 @@ func (s *Source) ByID(
 ) ([]*queue.Row, error) {
 	params := eventsdb.FetchByIDParams{
 		Ids:      ids,
-		Named:    s.Named,
 		Patterns: patternsOf(readers),
 		HoldBack: s.BlockOnFailure,
 	}
@@ -79,8 +78,6 @@ func (s *Source) ByID(
 				EventType:   f.EventType,
 				Payload:     f.Payload,
 				OccurredAt:  f.OccurredAt,
-				RetryCount:  f.RetryCount,
-				State:       queue.State(f.State),
 				BlockedFor:  f.Blocked,
 				MarkedFor:   f.Marked,
 				PublishedAt: queue.MomentOf(f.PublishedAt),
@@ -98,20 +95,16 @@ type Reloaded struct {
 }
 
 // Reload reads the next events for each of lanes, the in-memory queues of single aggregates.
-// perLane and maxBytes apply to each lane. watermark is the id at or below which no more events can
-// be committed. The results are in the order of lanes.
+// perLane and maxBytes apply to each lane. The results are in the order of lanes.
 func (s *Source) Reload(
 	ctx context.Context,
 	sub roster.Subscriber,
 	lanes []queue.Reload,
-	watermark int64,
 	perLane, maxBytes int,
 ) ([]Reloaded, error) {
 	params := eventsdb.ReloadLanesParams{
 		Subscriber: sub.Name,
 		Patterns:   sub.Patterns,
-		Named:      s.Named,
-		Sure:       watermark,
 		PerLane:    int64(perLane),
 		HoldBack:   s.BlockOnFailure,
 	}

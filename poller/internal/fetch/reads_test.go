@@ -48,7 +48,7 @@ func TestReads(t *testing.T) {
 		f.insert(user, 2, 4, 6)
 		f.mark(1, 2, 4)
 		f.owe(due, 1, 4)
-		lanes, err := f.Reload(t.Context(), f.mail, []queue.Reload{{Key: user}, {Key: order, From: 3}}, 0, 2, ample)
+		lanes, err := f.Reload(t.Context(), f.mail, []queue.Reload{{Key: user}, {Key: order, From: 3}}, 2, ample)
 		expect.NoError(t, err)
 		expect.Items(t, "rows of the lane that begins with a retry", describe(lanes[0].Rows), "4 due marked owed")
 		expect.Equal(t, "attempts of that retry", lanes[0].Rows[0].RetryCount, 3)

@@ -84,7 +84,6 @@ func (sc *scanner) plan(result pgx.Rows) {
 		internedString{sc, &r.EventType},
 		(*[]byte)(&r.Payload),
 		&r.OccurredAt,
-		&r.RetryCount,
 		&sc.state,
 		&sc.publishedAt,
 		&r.BlockedFor,

@@ -30,7 +30,6 @@ type Config struct {
 	Origin         *queue.Origin // attached to each row that the source returns
 	IDSequence     string        // qualified name of the sequence of events.outbox.id
 	BlockOnFailure bool          // an event that awaits a retry blocks its aggregate
-	Named          bool          // false for the unnamed group
 	Subscribers    []string      // names as stored in events.outbox_subscriber
 }
 

@@ -100,7 +100,6 @@ func (s *Source) States(ctx context.Context, peers []int32) (States, error) {
 		Names:       s.Subscribers,
 		Digests:     s.known.digests,
 		GroupDigest: s.known.groupDigest,
-		Named:       s.Named,
 		Peers:       peers,
 		Others:      int64(s.others),
 	}

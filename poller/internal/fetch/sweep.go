@@ -20,7 +20,6 @@ type Unmarked struct {
 	ID        int64
 	Aggregate queue.Aggregate
 	Type      string
-	Retry     bool // its row in events.outbox has a retry that is due
 }
 
 // SweepRequest describes one statement of the sweep.
@@ -29,25 +28,21 @@ type SweepRequest struct {
 	After, UpTo int64 // the ids to scan, without After
 	Limit       int   // the approximate number of rows to scan
 
-	// The result omits the known events, and with SkipRetries those that have a retry.
-	Known       queue.Known
-	SkipRetries bool
+	Known queue.Known // the events that the result omits
 }
 
 // Sweep scans a slice of the subscriber's checkpoint, the stored id ranges in which it may still
 // have unprocessed events.
 func (s *Source) Sweep(ctx context.Context, req SweepRequest) (Slice, error) {
 	found, err := session.Query(ctx, s.session, "sweep", s.session.Queries.Sweep, eventsdb.SweepParams{
-		Subscriber:  req.Subscriber,
-		Named:       s.Named,
-		Others:      int64(s.others),
-		HoldBack:    s.BlockOnFailure,
-		AfterID:     req.After,
-		UpTo:        req.UpTo,
-		Most:        int32(req.Limit),
-		KnownIds:    knownIDs(req.Known),
-		KnownLanes:  knownLanes(req.Known),
-		SkipRetries: req.SkipRetries,
+		Subscriber: req.Subscriber,
+		Others:     int64(s.others),
+		HoldBack:   s.BlockOnFailure,
+		AfterID:    req.After,
+		UpTo:       req.UpTo,
+		Most:       int32(req.Limit),
+		KnownIds:   knownIDs(req.Known),
+		KnownLanes: knownLanes(req.Known),
 	})
 	if err != nil {
 		return Slice{}, err
@@ -58,7 +53,6 @@ func (s *Source) Sweep(ctx context.Context, req SweepRequest) (Slice, error) {
 			ID:        f.ID,
 			Aggregate: queue.Aggregate{Type: f.AggregateType, ID: f.AggregateID},
 			Type:      f.EventType,
-			Retry:     f.Retry,
 		})
 	}
 	return slice, nil

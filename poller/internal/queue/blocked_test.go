@@ -108,17 +108,12 @@ func TestHeadOfLineBlocking(t *testing.T) {
 	})
 
 	subtest(t, "without head-of-line blocking a retry needs only one reload", func(t *testing.T) {
-		for name, rows := range map[string][]*Row{
-			"many published events": {testRow(100, Due), testRow(150, Continuation)},
-			"many dead letters":     {testRow(100, Due), testRow(101, Dead), testRow(102, Dead)},
-		} {
-			b := newLanesFixture(t, withoutBlocking)
-			b.Defer(testKey(1), 100)
-			b.ApplyReload(b.expectReloads(100)[0], rows, len(rows), false)
-			b.expectStarts(100)
-			if n := b.WaitingReloads(); n > 0 {
-				t.Errorf("%s: %d reloads wait, want none: only event 100 was requested", name, n)
-			}
+		b := newLanesFixture(t, withoutBlocking)
+		b.Defer(testKey(1), 100)
+		b.ApplyReload(b.expectReloads(100)[0], []*Row{testRow(100, Due), testRow(150, Continuation)}, 2, false)
+		b.expectStarts(100)
+		if n := b.WaitingReloads(); n > 0 {
+			t.Errorf("%d reloads wait, want none: only event 100 was requested", n)
 		}
 	})
 

@@ -87,7 +87,7 @@ func (ls *Lanes) ApplyReload(req Reload, rows []*Row, limit int, blocked bool) {
 			// The query may have stopped at this retry, so reload again once the retry is settled.
 			ls.inFlight[r.ID].reloadAfterSettle = true
 			return
-		case ls.isInFlight(r.ID) || r.State == Dead:
+		case ls.isInFlight(r.ID):
 			continue
 		case r.skipped():
 			ls.skip(r)

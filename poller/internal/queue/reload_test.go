@@ -43,10 +43,6 @@ func TestReloads(t *testing.T) {
 				rows:    []*Row{testRow(100, Pending)},
 				blocked: true,
 			},
-			"skips dead letters": {
-				rows:   []*Row{testRow(100, Dead), testRow(101, Pending)},
-				starts: []int64{101},
-			},
 			"ends before a retry that waits": {
 				rows:   []*Row{testRow(100, Pending), testRow(101, Waiting), testRow(102, Pending)},
 				starts: []int64{100},
@@ -70,10 +66,6 @@ func TestReloads(t *testing.T) {
 			"resumes after a full page": {
 				rows:  []*Row{testRow(100, Pending), testRow(101, Pending)},
 				limit: 2, starts: []int64{100, 101}, reload: []int64{102},
-			},
-			"resumes after a full page of dead letters": {
-				rows:  []*Row{testRow(100, Dead), testRow(101, Dead)},
-				limit: 2, reload: []int64{102},
 			},
 		} {
 			t.Run(name, func(t *testing.T) {

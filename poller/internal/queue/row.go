@@ -24,7 +24,7 @@ type Aggregate struct {
 	ID   uuid.UUID
 }
 
-// State is the delivery state of a row. It is derived from next_retry_at, by the database's clock
+// State is the delivery state of a row. It is derived from the owed row, by the database's clock
 // at the time of the fetch.
 type State int32
 
@@ -35,8 +35,6 @@ const (
 	Due
 	// Waiting means that the event has failed and its retry is not due yet.
 	Waiting
-	// Dead means that the event is a dead letter.
-	Dead
 	// Continuation denotes a placeholder instead of an event. A reload has reached its limit of
 	// already handled rows, and the next reload resumes at the placeholder's id.
 	Continuation
@@ -56,7 +54,7 @@ type Row struct {
 	OccurredAt pgtype.Timestamptz
 	RetryCount int32
 	State      State
-	// PublishedAt is [Never] unless the row was fetched for a named group.
+	// PublishedAt is [Never] in a row of a reload.
 	PublishedAt Moment
 	// BlockedFor lists the subscribers for which an earlier event of the aggregate awaits a retry
 	// or a replay.
@@ -243,9 +241,8 @@ func (o Outcome) HoldsLane() bool {
 	return o.Result.Kind != dispatch.Delivered || o.Row.State == Due || o.Row.Owed
 }
 
-// WritesRow reports whether the outcome changes a row of events.outbox_owed, a transactional
-// handler's receipt, or the retry columns of events.outbox. That costs the server far more than
-// marking a plain success.
+// WritesRow reports whether the outcome changes a row of events.outbox_owed, or a transactional
+// handler's receipt. That costs the server far more than marking a plain success.
 func (o Outcome) WritesRow() bool { return o.HoldsLane() || o.Result.Receipt }
 
 // Delivered is the result of a plain success. It is shared to avoid an allocation per event, and
@@ -270,8 +267,6 @@ type Settlement struct {
 	RetryAt pgtype.Timestamptz
 	// DueAt approximates RetryAt on this process's clock.
 	DueAt time.Time
-	// Marked is true if the write has set the subscriber's bit in events.outbox_mark.
-	Marked bool
 	// Dead is true if the write has made the event a dead letter of the subscriber.
 	Dead bool
 	// Orphaned is true if the event became a dead letter because its type has no subscriber, and no

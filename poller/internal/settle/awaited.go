@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -32,6 +34,21 @@ func (st *Store) exemptAwaited(ctx context.Context, list []queue.Settlement) {
 			list[i].Orphaned = false
 		}
 	}
+}
+
+// mirrorUnclaimed makes the rows of the unclaimed events in [from, to] that have the given types
+// show their dead letters, unless a deploy in progress is going to deliver them. retry_count never
+// falls, so those would trip an alert on that column even after their delivery.
+func (s *Stamper) mirrorUnclaimed(ctx context.Context, from, to int64, types []string) error {
+	if len(types) == 0 {
+		return nil
+	}
+	awaited, err := s.queries().AwaitedByDeploy(ctx, types)
+	if err != nil && errtext.SQLState(err) != errtext.InsufficientPrivilege {
+		return err
+	}
+	types = slices.DeleteFunc(types, func(name string) bool { return slices.Contains(awaited, name) })
+	return s.queries().MirrorUnclaimed(ctx, eventsdb.MirrorUnclaimedParams{FromID: from, ToID: to, EventTypes: types})
 }
 
 // countUnreported returns how many of the planned dead letters without a subscriber are not

@@ -32,8 +32,7 @@ import (
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
 var (
-	namedGroup     = Target{Group: "shop", Subscribers: []string{"shop/mail"}}
-	loneSubscriber = Target{Lone: true, Subscribers: []string{"mail"}}
+	namedGroup = Target{Group: "shop", Subscribers: []string{"shop/mail"}}
 
 	order      = queue.Aggregate{Type: "order", ID: uuid.UUID{1}}
 	retryLater = &dispatch.Outcome{Kind: dispatch.Retry, Error: "later", Delay: time.Hour}
@@ -82,20 +81,10 @@ func scenarios(t *testing.T, target Target) scenario {
 	return func(name string, test func(*testing.T, *fixture)) {
 		t.Run(name, func(t *testing.T) {
 			db.Exec(t, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox_subscriber; DELETE FROM events.outbox")
-			db.Exec(t, "INSERT INTO events.outbox_subscriber (name, group_name, patterns) SELECT unnest($1::text[]), $2, '{Placed}'",
+			db.Exec(t, "INSERT INTO events.outbox_subscriber (name, group_name, patterns, since) SELECT unnest($1::text[]), $2, '{Placed}', now()",
 				target.Subscribers, target.Group)
 			db.Exec(t, "UPDATE events.outbox_subscriber SET registration = $1", origin.Registration)
 			synctest.Test(t, func(t *testing.T) { test(t, newFixture(t, db.Pool.Config(), target, origin)) })
-		})
-	}
-}
-
-// inBothGroups runs scenarios that must hold for bits and for the columns of events.outbox.
-func inBothGroups(t *testing.T, define func(scenario)) {
-	for name, target := range map[string]Target{"named group": namedGroup, "lone subscriber": loneSubscriber} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			define(scenarios(t, target))
 		})
 	}
 }
@@ -234,19 +223,15 @@ func (f *fixture) published() []int64 {
 
 // marked returns the events that the first subscriber would not fetch again.
 func (f *fixture) marked() []int64 {
-	if f.store.Lone {
-		return f.published()
-	}
 	return selectAll[int64](f, "SELECT id FROM events.outbox, events.outbox_bit('shop/mail', id) ORDER BY id")
 }
 
 // failures describes the stored retries and dead letters.
 func (f *fixture) failures() []string {
 	return selectAll[string](f, `
-		SELECT format('%s %s after %s: %s', id, CASE WHEN isfinite(next_retry_at) THEN 'waits' ELSE 'is dead' END,
+		SELECT format('%s %s after %s: %s', outbox_id, CASE WHEN isfinite(next_retry_at) THEN 'waits' ELSE 'is dead' END,
 			retry_count, last_error)
-		FROM (SELECT id, retry_count, last_error, next_retry_at FROM events.outbox WHERE next_retry_at IS NOT NULL
-			UNION ALL SELECT outbox_id, retry_count, last_error, next_retry_at FROM events.outbox_owed) f ORDER BY id`)
+		FROM events.outbox_owed ORDER BY outbox_id`)
 }
 
 func selectAll[T int64 | string](f *fixture, sql string) []T {

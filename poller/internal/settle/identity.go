@@ -65,7 +65,7 @@ func FindLost(ctx context.Context, q *eventsdb.Queries, rows []*queue.Row) (map[
 }
 
 // identities holds the parameters with which a statement recognises the events of a batch: see the
-// query MarkRecognised.
+// function events.outbox_settle.
 type identities struct {
 	ids          []int64 // ascending, without duplicates
 	fingerprints []byte  // fingerprintSize bytes for each id
@@ -122,32 +122,8 @@ func (events identities) ranges() (first, last []int64) {
 	return first, last
 }
 
-const (
-	// fingerprintSize is 8 bytes of occurred_at plus 16 bytes of aggregate_id.
-	fingerprintSize = 24
-	// minDenseBatch is the batch size from which a range scan is worth its more expensive plan.
-	minDenseBatch = 64
-)
-
-// denseFingerprints returns a fingerprint for every id from the first to the last, so that the
-// server can find one by its offset. It returns nil if the batch is small, or contains fewer than
-// half of those ids.
-func (events identities) denseFingerprints() []byte {
-	n := len(events.ids)
-	if n < minDenseBatch || uint64(events.ids[n-1]-events.ids[0]) >= uint64(2*n) {
-		return nil
-	}
-
-	// Ids that are not in the batch get a time beyond PostgreSQL's range, which matches no row.
-	filler := make([]byte, fingerprintSize)
-	binary.BigEndian.PutUint64(filler, math.MaxInt64-1)
-	dense := bytes.Repeat(filler, int(events.ids[n-1]-events.ids[0])+1)
-	for i, id := range events.ids {
-		offset := (id - events.ids[0]) * fingerprintSize
-		copy(dense[offset:], events.fingerprints[i*fingerprintSize:][:fingerprintSize])
-	}
-	return dense
-}
+// fingerprintSize is 8 bytes of occurred_at plus 16 bytes of aggregate_id.
+const fingerprintSize = 24
 
 // wireTime returns a timestamp in PostgreSQL's binary form, as timestamptz_send does. It treats
 // NULL as -infinity.

@@ -50,48 +50,47 @@ func TestFindLost(t *testing.T) {
 
 func TestOutcomeIsWrittenOnlyForItsOwnEvent(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, func(run scenario) {
-		run("deleted and replaced events are left out", func(t *testing.T, f *fixture) {
-			batch := f.insert(1, 2, 3, 4)
-			f.exec(`SET outbox.erasing = on; DELETE FROM events.outbox WHERE id = 2;
-				UPDATE events.outbox SET occurred_at = now() WHERE id = 3`)
-			var done []queue.Settlement
-			f.FailEach(t, func() (err error) {
-				done, err = f.store.Settle(t.Context(), batch)
-				return err
-			})
-			expect.Items(t, "settlements", flagsOf(done), "1", "2", "3 reissued", "4")
-			expect.Items(t, "marked events", f.marked(), 1, 4)
+	run := scenarios(t, namedGroup)
+	run("deleted and replaced events are left out", func(t *testing.T, f *fixture) {
+		batch := f.insert(1, 2, 3, 4)
+		f.exec(`SET outbox.erasing = on; DELETE FROM events.outbox WHERE id = 2;
+			UPDATE events.outbox SET occurred_at = now() WHERE id = 3`)
+		var done []queue.Settlement
+		f.FailEach(t, func() (err error) {
+			done, err = f.store.Settle(t.Context(), batch)
+			return err
 		})
-		run("an event from an earlier server must also have the same payload", func(t *testing.T, f *fixture) {
-			batch := f.insert(1)
-			f.origin.ServerStart = noon
-			batch = append(batch, f.insert(2, 3)...)
-			batch[1].Row.Payload = []byte("1")
-			expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1", "2 reissued", "3")
-			expect.Items(t, "marked events", f.marked(), 1, 3)
-		})
-		run("infinite times are recognised at once", func(t *testing.T, f *fixture) {
-			batch := f.insert(1, 2)
-			f.exec("UPDATE events.outbox SET occurred_at = ('{infinity,-infinity}'::timestamptz[])[id]")
-			batch[0].Row.OccurredAt = pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.Infinity}
-			batch[1].Row.OccurredAt = pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.NegativeInfinity}
-			f.settle(batch)
-			expect.Items(t, "marked events", f.marked(), 1, 2)
-			expect.Equal(t, "queries", len(f.queries), 1)
-		})
-		run("a large batch marks no other event within its range of ids", func(t *testing.T, f *fixture) {
-			batch := slices.DeleteFunc(f.insert(upTo(200)...), func(o queue.Outcome) bool { return o.Row.ID%3 == 0 })
-			// All bytes that identify these events are zero, like those of a careless filler.
-			f.exec(`UPDATE events.outbox
-				SET aggregate_id = repeat('0', 32)::uuid, occurred_at = CASE id WHEN 100 THEN now() ELSE '2000-01-01Z' END`)
-			for _, o := range batch {
-				o.Row.Aggregate.ID = uuid.Nil
-				o.Row.OccurredAt = timestamp(postgresEpoch)
-			}
-			f.settle(batch)
-			expect.Items(t, "marked events", f.marked(), slices.DeleteFunc(ids(batch), func(id int64) bool { return id == 100 })...)
-		})
+		expect.Items(t, "settlements", flagsOf(done), "1", "2", "3 reissued", "4")
+		expect.Items(t, "marked events", f.marked(), 1, 4)
+	})
+	run("an event from an earlier server must also have the same payload", func(t *testing.T, f *fixture) {
+		batch := f.insert(1)
+		f.origin.ServerStart = noon
+		batch = append(batch, f.insert(2, 3)...)
+		batch[1].Row.Payload = []byte("1")
+		expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1", "2 reissued", "3")
+		expect.Items(t, "marked events", f.marked(), 1, 3)
+	})
+	run("infinite times are recognised at once", func(t *testing.T, f *fixture) {
+		batch := f.insert(1, 2)
+		f.exec("UPDATE events.outbox SET occurred_at = ('{infinity,-infinity}'::timestamptz[])[id]")
+		batch[0].Row.OccurredAt = pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.Infinity}
+		batch[1].Row.OccurredAt = pgtype.Timestamptz{Valid: true, InfinityModifier: pgtype.NegativeInfinity}
+		f.settle(batch)
+		expect.Items(t, "marked events", f.marked(), 1, 2)
+		expect.Equal(t, "queries", len(f.queries), 1)
+	})
+	run("a large batch marks no other event within its range of ids", func(t *testing.T, f *fixture) {
+		batch := slices.DeleteFunc(f.insert(upTo(200)...), func(o queue.Outcome) bool { return o.Row.ID%3 == 0 })
+		// All bytes that identify these events are zero.
+		f.exec(`UPDATE events.outbox
+			SET aggregate_id = repeat('0', 32)::uuid, occurred_at = CASE id WHEN 100 THEN now() ELSE '2000-01-01Z' END`)
+		for _, o := range batch {
+			o.Row.Aggregate.ID = uuid.Nil
+			o.Row.OccurredAt = timestamp(postgresEpoch)
+		}
+		f.settle(batch)
+		expect.Items(t, "marked events", f.marked(), slices.DeleteFunc(ids(batch), func(id int64) bool { return id == 100 })...)
 	})
 }
 

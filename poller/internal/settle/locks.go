@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -12,22 +13,21 @@ import (
 // lockedEvents returns the sorted ids of the events for which an outcome in batch would have to
 // wait for another transaction's row lock.
 func (st *Store) lockedEvents(ctx context.Context, batch []queue.Outcome) ([]int64, error) {
-	p := eventsdb.LockedEventsParams{Lone: st.Lone}
+	var p eventsdb.LockedEventsParams
 	for _, o := range batch {
 		p.Ids = append(p.Ids, o.Row.ID)
 		p.Subscribers = append(p.Subscribers, st.Subscribers[o.Row.Subscriber])
+		p.Updates = append(p.Updates, o.Row.Owed || o.Row.Unclaimed || o.Result.Kind != dispatch.Delivered)
 	}
 	locked, err := st.queries().LockedEvents(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	if !st.Lone {
-		inLockedBlocks, err := st.lockedByMarks(ctx, batch)
-		if err != nil {
-			return nil, err
-		}
-		locked = append(locked, inLockedBlocks...)
+	inLockedBlocks, err := st.lockedByMarks(ctx, batch)
+	if err != nil {
+		return nil, err
 	}
+	locked = append(locked, inLockedBlocks...)
 	slices.Sort(locked)
 	return slices.Compact(locked), nil
 }

@@ -43,41 +43,40 @@ func TestLockedMarkDelaysOnlyItsEvents(t *testing.T) {
 
 func TestLockDelaysOnlyItsEvent(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, func(run scenario) {
-		run("the others are written, and the store waits for no lock until it has ended", func(t *testing.T, f *fixture) {
-			batch := f.insert(1, 2, 3, 4, 5)
-			unlock := f.lock("outbox WHERE id IN (2, 3)")
+	run := scenarios(t, namedGroup)
+	run("the others are written, and the store waits for no lock until it has ended", func(t *testing.T, f *fixture) {
+		batch := f.insert(1, 2, 3, 4, 5)
+		unlock := f.lock("outbox WHERE id IN (2, 3)")
+		f.failNext(errLockTimeout)
+		done, err := f.store.Settle(t.Context(), batch[:4])
+		wantError(t, err, errLocked)
+		wantText(t, "error", fmt.Sprint(err), "event 2 and 1 more: locked")
+		expect.Items(t, "settlements", flagsOf(done), "1", "4")
+
+		f.observed = nil
+		_, err = f.store.Settle(t.Context(), batch[1:2])
+		wantText(t, "error", fmt.Sprint(err), "event 2: locked")
+		expect.Items(t, "writes of a locked event", f.observed)
+		expect.Items(t, "marked events during the lock", f.marked(), 1, 4)
+
+		unlock()
+		expect.Items(t, "settlements after the lock", flagsOf(f.settle(batch[1:3])), "2", "3")
+		f.queries = nil
+		f.settle(batch[4:])
+		expect.Equal(t, "queries of the next write", len(f.queries), 1)
+	})
+	run("a locked owed row delays its event, and other errors take precedence", func(t *testing.T, f *fixture) {
+		batch := f.insert(1, 2)
+		f.owe(batch[0].Row)
+		f.lock("outbox_owed")
+		f.FailEach(t, func() error {
 			f.failNext(errLockTimeout)
-			done, err := f.store.Settle(t.Context(), batch[:4])
-			wantError(t, err, errLocked)
-			wantText(t, "error", fmt.Sprint(err), "event 2 and 1 more: locked")
-			expect.Items(t, "settlements", flagsOf(done), "1", "4")
-
-			f.observed = nil
-			_, err = f.store.Settle(t.Context(), batch[1:2])
-			wantText(t, "error", fmt.Sprint(err), "event 2: locked")
-			expect.Items(t, "writes of a locked event", f.observed)
-			expect.Items(t, "marked events during the lock", f.marked(), 1, 4)
-
-			unlock()
-			expect.Items(t, "settlements after the lock", flagsOf(f.settle(batch[1:3])), "2", "3")
-			f.queries = nil
-			f.settle(batch[4:])
-			expect.Equal(t, "queries of the next write", len(f.queries), 1)
+			_, err := NewStore(f.store.Target, f.stamper).Settle(t.Context(), batch)
+			if errors.Is(err, errLocked) {
+				return nil
+			}
+			return err
 		})
-		run("a locked owed row delays its event, and other errors take precedence", func(t *testing.T, f *fixture) {
-			batch := f.insert(1, 2)
-			f.owe(batch[0].Row)
-			f.lock("outbox_owed")
-			f.FailEach(t, func() error {
-				f.failNext(errLockTimeout)
-				_, err := NewStore(f.store.Target, f.stamper).Settle(t.Context(), batch)
-				if errors.Is(err, errLocked) {
-					return nil
-				}
-				return err
-			})
-			expect.Items(t, "marked events", f.marked(), 2)
-		})
+		expect.Items(t, "marked events", f.marked(), 2)
 	})
 }

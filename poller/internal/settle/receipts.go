@@ -23,7 +23,7 @@ func needsReceipt(o queue.Outcome) bool { return o.Result.Receipt && !o.Result.O
 // not be marked ahead of them.
 func (st *Store) findMissingReceipts(ctx context.Context, q *eventsdb.Queries, batch []queue.Outcome, lost map[*queue.Row]Loss) error {
 	var rows []*queue.Row
-	p := eventsdb.MissingReceiptsParams{Named: st.Group != ""}
+	var p eventsdb.MissingReceiptsParams
 	for _, o := range batch {
 		if needsReceipt(o) && lost[o.Row] == 0 {
 			rows = append(rows, o.Row)

@@ -111,7 +111,6 @@ func (s *Stamper) nextPage(ctx context.Context) (page reviewPage, err error) {
 	}
 	news, err := s.queries().FinishedBlocks(ctx, eventsdb.FinishedBlocksParams{
 		FromID:     max(s.reviewFrom, block<<idrange.BlockBits),
-		GroupName:  s.Group,
 		PageSize:   int32(rows),
 		MostBlocks: int32(max(1, rows/reviewRowsPerBlock)),
 	})
@@ -122,20 +121,21 @@ func (s *Stamper) nextPage(ctx context.Context) (page reviewPage, err error) {
 }
 
 // stampFinished stamps the next block that the search has found. That changes nothing if its events
-// are locked, or another worker was quicker.
+// are locked or wait for a standby, or another worker was quicker.
 func (s *Stamper) stampFinished(ctx context.Context) (delay time.Duration, err error) {
 	block := s.finished[0]
 	s.finished = s.finished[1:]
+	began := time.Now()
 	n, err := s.stampBlock(ctx, block)
 	if n == 0 {
-		delay = reviewIdleDelay
+		delay = max(reviewIdleDelay, s.pageRest.After(time.Since(began)))
 	}
 	return delay, err
 }
 
 // lookForOtherGroups updates s.stampsForOthers, at most once per reviewInterval.
 func (s *Stamper) lookForOtherGroups(ctx context.Context) error {
-	if s.Group == "" || s.OnPublished == nil || time.Since(s.groupsReadAt) < reviewInterval {
+	if s.OnPublished == nil || time.Since(s.groupsReadAt) < reviewInterval {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)

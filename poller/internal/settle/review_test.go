@@ -35,7 +35,7 @@ func (f *fixture) unfinishedBlocks(n int64) {
 	f.exec("INSERT INTO events.outbox_mark SELECT 'shop/mail', id >> 10, 0::bit(1024) FROM events.outbox")
 }
 
-const otherGroupStarts = "INSERT INTO events.outbox_subscriber (name, group_name) VALUES ('crm/sync', 'crm')"
+const otherGroupStarts = "INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('crm/sync', 'crm', now())"
 
 // reviews returns the times at which reviews have begun.
 func (f *fixture) reviews() (times []time.Duration) {
@@ -68,7 +68,7 @@ func TestWhenReviewsRun(t *testing.T) {
 		f.stampFor(reviewInterval * 5 / 2)
 		expect.Items(t, "reviews", f.reviews(), reviewInterval, 2*reviewInterval)
 	})
-	run("a named group with a hook reviews often, because it stamps for all groups", func(t *testing.T, f *fixture) {
+	run("a group with a hook reviews often, because it stamps for all groups", func(t *testing.T, f *fixture) {
 		f.leadAfter(0)
 		f.stamper.OnPublished = f.audit()
 		f.exec(otherGroupStarts)

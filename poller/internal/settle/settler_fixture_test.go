@@ -18,7 +18,6 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
-	"github.com/outbox/outbox/internal/pg/schema"
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
@@ -29,32 +28,28 @@ var (
 
 var fullBatch = Batch{Outcomes: 64, Bytes: 1 << 20}
 
-// columns holds the columns of events.outbox that an outcome changes.
-type columns struct {
-	published  bool
-	retryCount int32
-	state      queue.State
+// progress is an event's bit and its owed row.
+type progress struct {
+	delivered, dead bool
+	retryCount      int32
+	state           queue.State // in which the event is fetched
 }
 
-// fakeTable is an in-memory events.outbox. Like the real statement, it applies a retry only if
-// retry_count is unchanged.
-type fakeTable map[int64]*columns
+// fakeTable holds one subscriber's progress in memory. Like the real statement, it applies a first
+// failure only once.
+type fakeTable map[int64]*progress
 
 func (db fakeTable) settle(batch []queue.Outcome) []queue.Settlement {
-	w := PlanWrites(batch, Rules{Subscribers: []string{"only"}, Columns: true})
-	for _, id := range w.Published {
-		db[id].published = true
+	w := PlanWrites(batch, Rules{Subscribers: []string{"only"}})
+	for _, o := range batch {
+		db[o.Row.ID].delivered = o.Result.Kind == dispatch.Delivered
 	}
-	for i, id := range w.Retries.Ids {
-		if r := db[id]; r.retryCount == w.Retries.RetryCounts[i] {
-			r.retryCount = w.Retries.NewCounts[i]
-			r.state = queue.Waiting
-			w.Retried = append(w.Retried, eventsdb.MarkRetryBatchRow{ID: id, NextRetryAt: timestamp(1)})
+	for i, id := range w.Settle.OwedIds {
+		if r := db[id]; r.retryCount == 0 && w.Settle.DelaysUs[i] != DelayOfSuccess {
+			r.retryCount = w.Settle.NewCounts[i]
+			r.dead = w.Settle.DelaysUs[i] == delayOfDead
+			w.Owed = append(w.Owed, eventsdb.SettleRow{ID: id, Subscriber: "only", DueAt: timestamp(1)})
 		}
-	}
-	for _, id := range w.Dead.Ids {
-		db[id].retryCount = schema.DeadRetryCount
-		db[id].state = queue.Dead
 	}
 	return w.Settlements(time.Now())
 }
@@ -93,7 +88,7 @@ func newSettlerFixture(t rapid.TB, events int) *settlerFixture {
 		unwritable: map[int64]bool{},
 	}
 	for id := range int64(events) {
-		b.db[id+1] = &columns{}
+		b.db[id+1] = &progress{}
 	}
 	b.Settler = New(b.writeBatch, b.onSettled, fullBatch, zerolog.New(&b.log))
 	return b
@@ -198,11 +193,11 @@ func (b *settlerFixture) checkResults() {
 		expect.Equal(b.t, "outcome of "+event, s.Result.Kind, want.Kind)
 		expect.Equal(b.t, "delay of "+event, s.Result.Delay, want.Delay)
 		r := b.db[id]
-		expect.Equal(b.t, event+" is published", r.published, want.Kind == dispatch.Delivered)
+		expect.Equal(b.t, event+" is delivered", r.delivered, want.Kind == dispatch.Delivered)
 		expect.Equal(b.t, event+" has one failure", r.retryCount == 1, want.Kind == dispatch.Retry)
-		expect.Equal(b.t, event+" is dead", r.state == queue.Dead, want.Kind == dispatch.Dead)
+		expect.Equal(b.t, event+" is dead", r.dead, want.Kind == dispatch.Dead)
 	}
 	for id := range b.unwritable {
-		expect.Equal(b.t, fmt.Sprint("row of the unwritable event ", id), *b.db[id], columns{})
+		expect.Equal(b.t, fmt.Sprint("row of the unwritable event ", id), *b.db[id], progress{})
 	}
 }

@@ -202,7 +202,7 @@ func TestSettler(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		expect.Equal(t, "settled events", len(b.results), 9)
-		expect.Equal(t, "row of the rejected event", *b.db[7], columns{})
+		expect.Equal(t, "row of the rejected event", *b.db[7], progress{})
 		expect.Equal(t, "unsettled outcomes", b.Unsettled(), 1)
 		wantText(t, "failure", b.Failure(), "invalid byte sequence")
 		b.hookFailsFor.Store(0)

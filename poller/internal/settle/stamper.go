@@ -24,13 +24,13 @@ import (
 )
 
 // Stamper stamps events: it sets published_at once every subscriber has set its bit in
-// events.outbox_mark. It runs after the bits are committed, because two subscribers that finish
-// concurrently would not see each other's bits within their transactions. Delivery never waits for
-// it.
+// events.outbox_mark, and none has an owed row. It runs after the bits are committed, because two
+// subscribers that finish concurrently would not see each other's bits within their transactions.
+// Delivery never waits for it.
 //
 // The stamper works on blocks of 1,024 ids, and normally visits only the blocks in which this
 // worker has set bits. It also runs a periodic review: a scan of all unpublished events, which
-// catches those that were locked or whose worker was killed.
+// catches those that were locked or discarded, or whose worker was killed.
 type Stamper struct {
 	Target
 	isLeader func() bool // reports whether this worker runs its group's periodic reviews
@@ -53,7 +53,7 @@ type Stamper struct {
 	slowestSearch  time.Duration // the running review's longest search
 	rest, pageRest pause.Rest    // after a review, and after a page with nothing to stamp
 
-	stampsForOthers bool      // this is a named group with a hook, and another group exists
+	stampsForOthers bool      // this group has a hook, and another group exists
 	groupsReadAt    time.Time // when that was last checked
 }
 
@@ -69,7 +69,7 @@ const (
 	stampRetryDelay = time.Second
 	// reviewInterval is the time between two reviews.
 	reviewInterval = 5 * time.Second
-	// shortReviewInterval applies to a named group with an OnPublished hook, while another group
+	// shortReviewInterval applies to a group with an OnPublished hook, while another group
 	// exists. It stamps on behalf of all groups, and discovers their bits only through reviews.
 	shortReviewInterval = 250 * time.Millisecond
 	// reviewIdleDelay is the shortest delay after a step of a review that was in vain.
@@ -151,13 +151,10 @@ func (s *Stamper) Run(ctx context.Context, drain <-chan struct{}) {
 	}
 }
 
-// yieldToBacklog postpones stamping, for up to maxYield, while a named group works through a
-// backlog. The bits alone make the group's progress durable, and stamping costs the server more
+// yieldToBacklog postpones stamping, for up to maxYield, while the group works through a backlog.
+// The bits alone make the group's progress durable, and stamping costs the server more
 // than fetching events and setting their bits.
 func (s *Stamper) yieldToBacklog(ctx context.Context, drain <-chan struct{}) {
-	if s.Group == "" {
-		return
-	}
 	deadline := time.Now().Add(maxYield)
 	before := 0
 	for time.Now().Before(deadline) {
@@ -272,27 +269,30 @@ func (s *Stamper) stamp(ctx context.Context, from, to int64) (n int, err error) 
 		SkipLocked: hooked || began.Sub(s.lockedAt) < skipLockedFor,
 	}
 
-	var ids []int64
+	var found eventsdb.StampRow
 	if hooked {
 		err = pgsession.Within(ctx, s.Pool, s.transactionKind(ctx), func(tx pgx.Tx) (err error) {
-			ids, err = eventsdb.New(pgsession.Statements(tx)).Stamp(ctx, p)
+			found, err = eventsdb.New(pgsession.Statements(tx)).Stamp(ctx, p)
 			if err != nil {
 				return err
 			}
-			return s.runHook(ctx, tx, ids)
+			return s.runHook(ctx, tx, found.Ids)
 		})
 	} else {
-		ids, err = s.queries().Stamp(ctx, p)
+		found, err = s.queries().Stamp(ctx, p)
 	}
 
-	if len(ids) > 0 {
-		s.Observe(Written{Published: len(ids), Took: time.Since(began), Err: err})
+	if len(found.Ids) > 0 {
+		s.Observe(Written{Published: len(found.Ids), Took: time.Since(began), Err: err})
+	}
+	if err == nil {
+		err = s.mirrorUnclaimed(ctx, from, to, found.Unclaimed)
 	}
 	if err != nil {
 		s.resetPoolIfReadOnly(err)
 		return 0, fmt.Errorf("set published_at: %w", err)
 	}
-	return len(ids), nil
+	return len(found.Ids), nil
 }
 
 // report records the result of a round. It logs only when stamps begin to fail or recover.

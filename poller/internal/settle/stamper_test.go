@@ -18,12 +18,11 @@ import (
 
 func TestStampsYieldToABacklog(t *testing.T) {
 	for _, c := range []struct {
-		group string
 		steps int64 // duration of the backlog, in multiples of stampInterval
 		want  time.Duration
-	}{{"named", 0, 0}, {"named", 3, 3 * stampInterval}, {"named", 1000, roundUp(maxYield, stampInterval)}, {"", 3, 0}} {
+	}{{0, 0}, {3, 3 * stampInterval}, {1000, roundUp(maxYield, stampInterval)}} {
 		synctest.Test(t, func(t *testing.T) {
-			s := NewStamper(Target{Group: c.group}, nil, nil, zerolog.Nop())
+			s := NewStamper(Target{}, nil, nil, zerolog.Nop())
 			var settler sync.WaitGroup
 			defer settler.Wait()
 			settler.Go(func() {
@@ -35,7 +34,7 @@ func TestStampsYieldToABacklog(t *testing.T) {
 			time.Sleep(stampInterval / 2)
 			began := time.Now()
 			s.yieldToBacklog(t.Context(), nil)
-			expect.Equal(t, fmt.Sprintf("delay of group %q in a backlog of %d intervals", c.group, c.steps), time.Since(began), c.want)
+			expect.Equal(t, fmt.Sprintf("delay in a backlog of %d intervals", c.steps), time.Since(began), c.want)
 		})
 	}
 }

@@ -23,9 +23,6 @@ type Target struct {
 	Group string
 	// Subscribers holds the subscribers' names as stored in the database, by subscriber index.
 	Subscribers []string
-	// Lone is true for the only subscriber of the unnamed group. Its outcomes go to the columns of
-	// events.outbox, instead of to bits in events.outbox_mark.
-	Lone bool
 	// Durable makes the commit of successes wait for fsync. Failures always wait for it.
 	Durable bool
 	// OnPublished is an optional hook that runs in the transaction that sets published_at.
@@ -78,9 +75,6 @@ type Store struct {
 	wantedElsewhere wantedElsewhere
 	misses          misses
 	sawLocks        bool // whether the previous batch contained locked events
-
-	// noSplitUntil is the time until which [Store.markPublished] uses only one connection.
-	noSplitUntil time.Time
 }
 
 // NewStore returns a store that writes to t, and notifies s whenever it has set bits.
@@ -158,13 +152,7 @@ func (st *Store) write(ctx context.Context, batch []queue.Outcome) ([]queue.Sett
 		st.exemptAwaited(ctx, done)
 		dead -= w.countUnreported(done)
 	}
-	st.Observe(Written{
-		Published: len(w.Published),
-		Retried:   retried,
-		Dead:      dead,
-		Took:      time.Since(began),
-		Err:       err,
-	})
+	st.Observe(Written{Retried: retried, Dead: dead, Took: time.Since(began), Err: err})
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +167,7 @@ var errUnrecognised = errors.New("an event has just been deleted, replaced or se
 // error. If escape is true, error texts are escaped, because the database's encoding cannot
 // represent one of their characters.
 func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool) (w *Writes, err error) {
-	rules := Rules{Subscribers: st.Subscribers, Columns: st.Lone}
+	rules := Rules{Subscribers: st.Subscribers}
 	var stale map[*queue.Row]Loss
 	// plan also sets the result w, so that commit returns the last plan that was tried.
 	plan := func(lost map[*queue.Row]Loss) *Writes {
@@ -192,7 +180,7 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 		w.Settle.Subscriber = st.Subscribers[0]
 		w.Settle.Registration = registrationOf(batch)
 		if escape {
-			pgsession.Escape(w.Retries.LastErrors, w.Dead.LastErrors, w.Settle.Errors)
+			pgsession.Escape(w.Settle.Errors)
 		}
 		// Failures always wait for fsync. They are rare, and a counted attempt must not be lost.
 		retried, dead := w.countFailures()
@@ -207,11 +195,7 @@ func (st *Store) commit(ctx context.Context, batch []queue.Outcome, escape bool)
 	if err != nil {
 		return plan(nil), err
 	}
-	if st.Lone {
-		err = st.commitColumns(ctx, batch, plan)
-	} else {
-		err = st.commitBits(ctx, batch, plan)
-	}
+	err = st.commitBits(ctx, batch, plan)
 	return w, err
 }
 
@@ -253,66 +237,6 @@ func writeBitsAndOwed(ctx context.Context, q *eventsdb.Queries, w *Writes, event
 	w.Owed, err = q.Settle(ctx, w.Settle)
 	if len(w.Owed) > 0 && !w.Owed[0].Recognised {
 		return errUnrecognised
-	}
-	return err
-}
-
-// commitColumns writes a lone subscriber's batch to the columns of events.outbox.
-func (st *Store) commitColumns(ctx context.Context, batch []queue.Outcome, plan planner) error {
-	// Fast path: plain successes need no separate lookup of lost events.
-	w := plan(nil)
-	onlySuccesses := len(w.Published) == len(batch) && len(w.Settle.OwedIds) == 0
-	if onlySuccesses && st.OnPublished == nil {
-		allMarked, err := st.markPublished(ctx, batch)
-		if allMarked || err != nil {
-			return err
-		}
-	}
-
-	return pgsession.Within(ctx, st.Pool, st.transactionKind(ctx), func(tx pgx.Tx) error {
-		q := eventsdb.New(pgsession.Statements(tx))
-		lost, err := FindLost(ctx, q, rowsOf(batch))
-		if err != nil {
-			return err
-		}
-		err = st.writeColumns(ctx, tx, q, plan(lost))
-		if errors.Is(err, errUnrecognised) { // A receipt is missing, and nothing was written.
-			if err := st.findMissingReceipts(ctx, q, batch, lost); err != nil {
-				return err
-			}
-			err = st.writeColumns(ctx, tx, q, plan(lost))
-		}
-		if err != nil {
-			return err
-		}
-		return q.Fence(ctx, eventsdb.FenceParams{Subscriber: st.Subscribers[0], Registration: registrationOf(batch)})
-	})
-}
-
-func (st *Store) writeColumns(ctx context.Context, tx pgx.Tx, q *eventsdb.Queries, w *Writes) (err error) {
-	// Write to events.outbox_owed before setting published_at. An event without a subscriber gets a
-	// dead letter in that table, but only if the event is still unpublished.
-	if len(w.Settle.OwedIds) > 0 {
-		if err := writeBitsAndOwed(ctx, q, w, identities{}); err != nil {
-			return err
-		}
-	}
-	if len(w.Published) > 0 {
-		if err := q.MarkPublishedBatch(ctx, eventsdb.MarkPublishedBatchParams{Ids: w.Published, Durable: w.Settle.Durable}); err != nil {
-			return err
-		}
-	}
-	if err := st.runHook(ctx, tx, w.Published); err != nil {
-		return err
-	}
-	if len(w.Retries.Ids) > 0 {
-		w.Retried, err = q.MarkRetryBatch(ctx, w.Retries)
-		if err != nil {
-			return err
-		}
-	}
-	if len(w.Dead.Ids) > 0 {
-		w.DeadIDs, err = q.MarkDeadBatch(ctx, w.Dead)
 	}
 	return err
 }

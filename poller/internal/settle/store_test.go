@@ -44,65 +44,56 @@ func (f *fixture) mixedBatch() []queue.Outcome {
 
 func TestStore(t *testing.T) {
 	t.Parallel()
-	inBothGroups(t, func(run scenario) {
-		run("each outcome is stored once, however often its write fails or is repeated", func(t *testing.T, f *fixture) {
-			batch := f.mixedBatch()
-			published := 0 // A named group leaves that to the stamper.
-			if f.store.Lone {
-				published = 2
-			}
-			var done []queue.Settlement
-			f.FailEach(t, func() (err error) {
-				f.observed = nil
-				done, err = f.store.Settle(t.Context(), batch)
-				expect.Items(t, "observed writes", f.observed, Written{Published: published, Retried: 1, Dead: 1, Err: err})
-				return err
-			})
-			expect.Items(t, "settlements", flagsOf(done), "1", "2 scheduled", "3 dead", "4")
-			expect.Items(t, "repeated settlements", flagsOf(f.settle(batch)[:2]), "1", "2 unapplied")
-			expect.Items(t, "failures", f.failures(), "2 waits after 1: later", "3 is dead after 10: never")
-			if f.store.Lone {
-				expect.Items(t, "published events", f.published(), 1, 4)
-			} else {
-				expect.Items(t, "events with a bit", f.marked(), 1, 2, 3, 4)
-			}
+	run := scenarios(t, namedGroup)
+	run("each outcome is stored once, however often its write fails or is repeated", func(t *testing.T, f *fixture) {
+		batch := f.mixedBatch()
+		var done []queue.Settlement
+		f.FailEach(t, func() (err error) {
+			f.observed = nil
+			done, err = f.store.Settle(t.Context(), batch)
+			expect.Items(t, "observed writes", f.observed, Written{Retried: 1, Dead: 1, Err: err})
+			return err
 		})
-		run("successes take one query", func(t *testing.T, f *fixture) {
-			f.settle(f.insert(-1, 1, 2, idrange.BlockSize-1, idrange.BlockSize, math.MaxInt64))
-			expect.Equal(t, "queries", len(f.queries), 1)
-			expect.Items(t, "marked events", f.marked(), -1, 1, 2, idrange.BlockSize-1, idrange.BlockSize, math.MaxInt64)
-		})
-		run("a batch is dropped if any event's registration has ended", func(t *testing.T, f *fixture) {
-			batch := f.insert(1, 2)
-			batch[1].Row.Origin.Registration--
-			for _, result := range []*dispatch.Outcome{queue.Delivered, retryLater} {
-				batch[1].Result = result
-				expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1 fenced unapplied", "2 fenced unapplied")
-			}
-			expect.Items(t, "marked events", f.marked())
-			expect.Items(t, "failures", f.failures())
-		})
-		run("a write is repeated after a changed plan, and escaped after an encoding error", func(t *testing.T, f *fixture) {
-			batch := f.insert(1, 2)
-			for i, code := range []string{cachedPlanChanged, errtext.UntranslatableCharacter} {
-				batch[i].Result = &dispatch.Outcome{Kind: dispatch.Retry, Error: "5 €"}
-				f.failNext(&pgconn.PgError{Code: code})
-				f.settle(batch[i : i+1])
-			}
-			expect.Items(t, "failures", f.failures(), "1 waits after 1: 5 €", `2 waits after 1: 5 \u20ac`)
-		})
-		run("only a server that has become read-only resets the pool", func(t *testing.T, f *fixture) {
-			batch := f.insert(1, 2)
-			for cause, want := range map[error]int{errUnavailable: 0, errReadOnly: 1} {
-				pool := &resetCounter{Pool: f.pool}
-				f.store.Pool = pool
-				f.failNext(cause)
-				_, err := f.store.Settle(t.Context(), batch)
-				wantError(t, err, cause)
-				wantText(t, "error", fmt.Sprint(err), "settle 2 events")
-				expect.Equal(t, "resets after "+cause.Error(), pool.resets, want)
-			}
-		})
+		expect.Items(t, "settlements", flagsOf(done), "1", "2 scheduled", "3 dead", "4")
+		expect.Items(t, "repeated settlements", flagsOf(f.settle(batch)[:2]), "1", "2 unapplied")
+		expect.Items(t, "failures", f.failures(), "2 waits after 1: later", "3 is dead after 10: never")
+		expect.Items(t, "events with a bit", f.marked(), 1, 2, 3, 4)
+	})
+	run("successes take one query", func(t *testing.T, f *fixture) {
+		f.settle(f.insert(-1, 1, 2, idrange.BlockSize-1, idrange.BlockSize, math.MaxInt64))
+		expect.Equal(t, "queries", len(f.queries), 1)
+		expect.Items(t, "marked events", f.marked(), -1, 1, 2, idrange.BlockSize-1, idrange.BlockSize, math.MaxInt64)
+	})
+	run("a batch is dropped if any event's registration has ended", func(t *testing.T, f *fixture) {
+		batch := f.insert(1, 2)
+		batch[1].Row.Origin.Registration--
+		for _, result := range []*dispatch.Outcome{queue.Delivered, retryLater} {
+			batch[1].Result = result
+			expect.Items(t, "settlements", flagsOf(f.settle(batch)), "1 fenced unapplied", "2 fenced unapplied")
+		}
+		expect.Items(t, "marked events", f.marked())
+		expect.Items(t, "failures", f.failures())
+	})
+	run("a write is repeated after a changed plan, and escaped after an encoding error", func(t *testing.T, f *fixture) {
+		batch := f.insert(1, 2)
+		for i, code := range []string{cachedPlanChanged, errtext.UntranslatableCharacter} {
+			batch[i].Result = &dispatch.Outcome{Kind: dispatch.Retry, Error: "5 €"}
+			f.failNext(&pgconn.PgError{Code: code})
+			f.settle(batch[i : i+1])
+		}
+		expect.Items(t, "failures", f.failures(), "1 waits after 1: 5 €", `2 waits after 1: 5 \u20ac`)
+	})
+	run("only a server that has become read-only resets the pool", func(t *testing.T, f *fixture) {
+		batch := f.insert(1, 2)
+		for cause, want := range map[error]int{errUnavailable: 0, errReadOnly: 1} {
+			pool := &resetCounter{Pool: f.pool}
+			f.store.Pool = pool
+			f.failNext(cause)
+			_, err := f.store.Settle(t.Context(), batch)
+			wantError(t, err, cause)
+			wantText(t, "error", fmt.Sprint(err), "settle 2 events")
+			expect.Equal(t, "resets after "+cause.Error(), pool.resets, want)
+		}
 	})
 }
 
@@ -132,42 +123,25 @@ func (f *fixture) audit(rejected ...int64) func(context.Context, pgx.Tx, []int64
 
 func (f *fixture) audited() []int64 { return selectAll[int64](f, "SELECT id FROM audited ORDER BY id") }
 
-func TestTransactionOfALoneSubscriber(t *testing.T) {
+func TestCommitWaitsForFsyncOnlyIfItMust(t *testing.T) {
 	t.Parallel()
-	run := scenarios(t, loneSubscriber)
-	run("the hook's writes and published_at are committed together", func(t *testing.T, f *fixture) {
-		f.store.OnPublished = f.audit(5)
-		f.settle(f.mixedBatch())
-		_, err := f.store.Settle(t.Context(), f.insert(5))
-		wantError(t, err, errRejected)
-		wantText(t, "error", fmt.Sprint(err), "the audit or OnPublished failed")
-		expect.Items(t, "published events", f.published(), 1, 4)
-		expect.Items(t, "audited events", f.audited(), 1, 4)
-	})
-	run("no query or hook runs for a kind of outcome that the batch lacks", func(t *testing.T, f *fixture) {
-		f.store.OnPublished = f.audit()
-		batch := f.mixedBatch()
-		for i, want := range []string{"MarkPublishedBatch", "MarkRetryBatch", "MarkDeadBatch"} {
-			f.settle(batch[i : i+1])
-			expect.Items(t, "queries", f.takeQueries(), "DoubtfulEvents", want, "Fence")
+	scenarios(t, namedGroup)("with a failure, or if Durable is set", func(t *testing.T, f *fixture) {
+		f.exec(`SET synchronous_commit = on; -- The pool has opened only this connection.
+			CREATE TABLE commits (setting text);
+			CREATE FUNCTION note_setting() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+				DELETE FROM public.commits;
+				INSERT INTO public.commits VALUES (current_setting('synchronous_commit'));
+				RETURN NULL;
+			END $$;
+			CREATE CONSTRAINT TRIGGER note_setting AFTER INSERT OR UPDATE ON events.outbox_mark
+			INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION note_setting()`)
+		settingOf := func(batch []queue.Outcome) []string {
+			f.settle(batch)
+			return selectAll[string](f, "SELECT setting FROM commits")
 		}
-	})
-	run("the success of an owed event deletes its owed row", func(t *testing.T, f *fixture) {
-		f.settle(f.mixedBatch()[3:])
-		expect.Items(t, "failures", f.failures())
-	})
-	run("a commit waits for fsync if it has a failure, or if Durable is set", func(t *testing.T, f *fixture) {
-		f.exec("SET synchronous_commit = on") // The pool has opened only this connection.
-		var setting string
-		f.store.OnPublished = func(ctx context.Context, tx pgx.Tx, _ []int64) error {
-			return tx.QueryRow(ctx, "SHOW synchronous_commit").Scan(&setting)
-		}
-		f.settle(f.mixedBatch())
-		expect.Equal(t, "synchronous_commit with failures", setting, "on")
-		f.settle(f.insert(5))
-		expect.Equal(t, "synchronous_commit of a success", setting, "off")
+		expect.Items(t, "synchronous_commit with failures", settingOf(f.mixedBatch()), "on")
+		expect.Items(t, "synchronous_commit of a success", settingOf(f.insert(5)), "off")
 		f.store.Durable = true
-		f.settle(f.insert(6))
-		expect.Equal(t, "synchronous_commit of a durable success", setting, "on")
+		expect.Items(t, "synchronous_commit of a durable success", settingOf(f.insert(6)), "on")
 	})
 }

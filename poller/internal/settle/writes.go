@@ -3,7 +3,6 @@ package settle
 import (
 	"encoding/hex"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -19,27 +18,17 @@ import (
 type Rules struct {
 	// Subscribers holds the subscribers' names as stored in the database, by subscriber index.
 	Subscribers []string
-	// Columns writes outcomes to the columns of events.outbox, which suits only a single
-	// subscriber. Otherwise each outcome sets a bit in events.outbox_mark, and a failure also
-	// writes an owed row: the subscriber's retry or dead letter in events.outbox_owed.
-	Columns bool
 	// wantedElsewhere holds the event types that other services subscribe to.
 	wantedElsewhere map[string]bool
 	// Lost holds the events whose outcomes are not written.
 	Lost map[*queue.Row]Loss
 }
 
-// Writes is a batch of outcomes, converted to the array parameters of the queries. It does no I/O.
+// Writes is a batch of outcomes, converted to the array parameters of a query. It does no I/O.
 type Writes struct {
-	Published []int64
-	Retries   eventsdb.MarkRetryBatchParams
-	Dead      eventsdb.MarkDeadBatchParams
-	Settle    eventsdb.SettleParams
-
-	// The caller stores the queries' results here before it calls [Writes.Settlements].
-	Retried []eventsdb.MarkRetryBatchRow
-	DeadIDs []int64
-	Owed    []eventsdb.SettleRow
+	Settle eventsdb.SettleParams
+	// The caller stores the query's result here before it calls [Writes.Settlements].
+	Owed []eventsdb.SettleRow
 
 	rules Rules
 	batch []queue.Outcome
@@ -61,10 +50,6 @@ func PlanWrites(batch []queue.Outcome, rules Rules) *Writes {
 	var lastOrphan *queue.Row
 	for _, o := range batch {
 		r := o.Row
-		// A lone subscriber can have the bit of an event that lacks published_at, if it had company.
-		if rules.Lost[r] == Consumed && rules.Columns && !r.Marked {
-			w.addColumns(o)
-		}
 		if rules.Lost[r] != 0 {
 			continue
 		}
@@ -78,36 +63,12 @@ func PlanWrites(batch []queue.Outcome, rules Rules) *Writes {
 			w.appendOwedRow(r.ID, "", notOwed, schema.DeadRetryCount, delayOfDead, NoSubscriber(r.EventType))
 		}
 
-		if r.Owed || o.Result.Receipt || (!success && !rules.Columns) {
+		if r.Owed || o.Result.Receipt || !success {
 			w.addOwed(o)
 		}
-		if rules.Columns && !r.Marked {
-			w.addColumns(o)
-		}
 	}
-	if !rules.Columns {
-		w.addBits()
-	}
+	w.addBits()
 	return w
-}
-
-// addColumns adds the update of the event's row in events.outbox.
-func (w *Writes) addColumns(o queue.Outcome) {
-	r := o.Row
-	switch {
-	case o.Result.Kind == dispatch.Delivered || r.Owed:
-		w.Published = append(w.Published, r.ID)
-	case o.Result.Kind == dispatch.Retry:
-		w.Retries.Ids = append(w.Retries.Ids, r.ID)
-		w.Retries.RetryCounts = append(w.Retries.RetryCounts, r.RetryCount)
-		w.Retries.NewCounts = append(w.Retries.NewCounts, newRetryCount(o))
-		w.Retries.LastErrors = append(w.Retries.LastErrors, o.Result.Error)
-		w.Retries.DelaysUs = append(w.Retries.DelaysUs, retryDelay(o).Microseconds())
-	default:
-		w.Dead.Ids = append(w.Dead.Ids, r.ID)
-		w.Dead.RetryCounts = append(w.Dead.RetryCounts, r.RetryCount)
-		w.Dead.LastErrors = append(w.Dead.LastErrors, o.Result.Error)
-	}
 }
 
 // addOwed adds the change to the subscriber's row in events.outbox_owed.
@@ -194,7 +155,7 @@ func (w *Writes) countFailures() (retried, dead int) {
 			dead++
 		}
 	}
-	return retried + len(w.Retries.Ids), dead + len(w.Dead.Ids)
+	return retried, dead
 }
 
 // Settlements returns one settlement for each outcome of the committed batch. began is the time at
@@ -204,23 +165,15 @@ func (w *Writes) Settlements(began time.Time) []queue.Settlement {
 		id         int64
 		subscriber string
 	}
-	// A failure was applied only if the queries have returned a row for it.
-	dueAt := make(map[key]pgtype.Timestamptz, len(w.Retried)+len(w.Owed))
-	for _, r := range w.Retried {
-		dueAt[key{r.ID, w.rules.Subscribers[0]}] = r.NextRetryAt
-	}
+	// A failure was applied only if the query has returned a row for it.
+	dueAt := make(map[key]pgtype.Timestamptz, len(w.Owed))
 	for _, r := range w.Owed {
 		dueAt[key{r.ID, r.Subscriber}] = r.DueAt
 	}
 
 	list := make([]queue.Settlement, len(w.batch))
 	for i, o := range w.batch {
-		s := queue.Settlement{
-			Outcome:  o,
-			Applied:  true,
-			Marked:   !w.rules.Columns,
-			Reissued: w.rules.Lost[o.Row] == Reissued,
-		}
+		s := queue.Settlement{Outcome: o, Applied: true, Reissued: w.rules.Lost[o.Row] == Reissued}
 		switch loss := w.rules.Lost[o.Row]; {
 		case loss == Uncommitted || loss == Behind || loss == Stale:
 			s = queue.Settlement{Outcome: o, Undone: true}
@@ -228,11 +181,9 @@ func (w *Writes) Settlements(began time.Time) []queue.Settlement {
 			s.RetryAt = dueAt[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}]
 			s.DueAt = began.Add(retryDelay(o))
 			s.Applied = s.RetryAt.Valid
-		case o.Result.Kind == dispatch.Dead && (o.Row.Owed || s.Marked):
+		case o.Result.Kind == dispatch.Dead:
 			s.Applied = dueAt[key{o.Row.ID, w.rules.Subscribers[o.Row.Subscriber]}].Valid
 			s.Dead = s.Applied
-		case o.Result.Kind == dispatch.Dead:
-			s.Dead = slices.Contains(w.DeadIDs, o.Row.ID)
 		case o.Row.Unclaimed:
 			s.Orphaned = dueAt[key{id: o.Row.ID}].Valid
 			delete(dueAt, key{id: o.Row.ID}) // report the event for only one subscriber

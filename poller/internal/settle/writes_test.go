@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,96 +18,54 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-func TestSortOut(t *testing.T) {
+func TestDelaysAreClamped(t *testing.T) {
 	t.Parallel()
-	newOutcome := func(id int64, retryCount int32, o *dispatch.Outcome) queue.Outcome {
-		return queue.Outcome{Row: &queue.Row{ID: id, RetryCount: retryCount}, Result: o}
+	for delay, want := range map[time.Duration]int64{
+		-time.Second: 0, 0: 0, time.Microsecond: 1, maxDelay: maxDelay.Microseconds(), math.MaxInt64: maxDelay.Microseconds(),
+	} {
+		retry := outcome(0, 1, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})
+		w := PlanWrites([]queue.Outcome{retry}, Rules{Subscribers: []string{"only"}})
+		expect.Items(t, fmt.Sprint("µs of a delay of ", delay), w.Settle.DelaysUs, want)
 	}
-	t.Run("each kind goes to its statement", func(t *testing.T) {
-		t.Parallel()
-		m := PlanWrites([]queue.Outcome{
-			newOutcome(1, 0, &dispatch.Outcome{Kind: dispatch.Delivered}),
-			newOutcome(2, 3, &dispatch.Outcome{Kind: dispatch.Retry, Error: "no", Delay: time.Minute}),
-			newOutcome(3, 9, &dispatch.Outcome{Kind: dispatch.Dead, Error: "never"}),
-			newOutcome(4, 1, &dispatch.Outcome{Kind: dispatch.Delivered}),
-		}, Rules{Subscribers: []string{"only"}, Columns: true})
-		expect.Items(t, "published events", m.Published, 1, 4)
-		expect.Items(t, "retries", m.Retries.Ids, 2)
-		expect.Items(t, "counts of retries", m.Retries.RetryCounts, 3)
-		expect.Items(t, "errors of retries", m.Retries.LastErrors, "no")
-		expect.Items(t, "delays in µs", m.Retries.DelaysUs, 60_000_000)
-		expect.Items(t, "dead letters", m.Dead.Ids, 3)
-		expect.Items(t, "counts of dead letters", m.Dead.RetryCounts, 9)
-		expect.Items(t, "errors of dead letters", m.Dead.LastErrors, "never")
-	})
-	t.Run("delays are clamped so that now() + delay is valid", func(t *testing.T) {
-		t.Parallel()
-		for delay, want := range map[time.Duration]int64{
-			-time.Second: 0, 0: 0, time.Microsecond: 1, maxDelay: maxDelay.Microseconds(), math.MaxInt64: maxDelay.Microseconds(),
-		} {
-			retry := newOutcome(1, 0, &dispatch.Outcome{Kind: dispatch.Retry, Delay: delay})
-			m := PlanWrites([]queue.Outcome{retry}, Rules{Subscribers: []string{"only"}, Columns: true})
-			if got := m.Retries.DelaysUs[0]; got != want {
-				t.Errorf("%s becomes %d µs, want %d", delay, got, want)
-			}
-		}
-	})
 }
 
-// TestSortOutKeepsEveryOutcome checks that each outcome appears in exactly one statement, and that
-// the array parameters of a statement have equal lengths.
-func TestSortOutKeepsEveryOutcome(t *testing.T) {
+// A failure counts as applied only if the statement returns its row.
+func TestEachOutcomeHasItsSettlement(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		kinds := rapid.SliceOfN(rapid.SampledFrom([]dispatch.Kind{dispatch.Delivered, dispatch.Retry, dispatch.Dead}), 0, 20).Draw(t, "kinds")
 		var batch []queue.Outcome
-		for i, k := range kinds {
-			o := &dispatch.Outcome{Kind: k, Delay: time.Duration(i) * time.Second}
-			batch = append(batch, queue.Outcome{Row: &queue.Row{ID: int64(i + 1), RetryCount: int32(i)}, Result: o})
-		}
-		m := PlanWrites(batch, Rules{Subscribers: []string{"only"}, Columns: true})
-		ids := slices.Concat(m.Published, m.Retries.Ids, m.Dead.Ids)
-		for _, list := range [][]int64{m.Published, m.Retries.Ids, m.Dead.Ids} {
-			if !slices.IsSorted(list) {
-				t.Errorf("ids of a statement are not in order: %v", list)
+		var failures []int64
+		var returned []eventsdb.SettleRow
+		var want []queue.Settlement
+		for i, kind := range kinds {
+			id := int64(i + 1)
+			o := outcome(0, id, &dispatch.Outcome{Kind: kind, Delay: time.Duration(i) * time.Second})
+			s := queue.Settlement{Outcome: o, Applied: kind == dispatch.Delivered || rapid.Bool().Draw(t, "applied")}
+			if kind != dispatch.Delivered {
+				failures = append(failures, id)
+				if s.Applied {
+					returned = append(returned, eventsdb.SettleRow{ID: id, Subscriber: "only", DueAt: timestamp(id)})
+				}
 			}
-		}
-		slices.Sort(ids)
-		if len(ids) != len(batch) || len(slices.Compact(ids)) != len(batch) {
-			t.Errorf("%d outcomes became %d", len(batch), len(ids))
-		}
-		r := m.Retries
-		d := m.Dead
-		for _, n := range []int{len(r.RetryCounts), len(r.NewCounts), len(r.LastErrors), len(r.DelaysUs)} {
-			expect.Equal(t, "length of an array of the retries", n, len(r.Ids))
-		}
-		expect.Equal(t, "counts of dead letters", len(d.RetryCounts), len(d.Ids))
-		expect.Equal(t, "errors of dead letters", len(d.LastErrors), len(d.Ids))
-
-		// A retry counts as applied only if the statement returns its row.
-		var returned []eventsdb.MarkRetryBatchRow
-		applied := map[int64]bool{}
-		for _, id := range r.Ids {
-			if rapid.Bool().Draw(t, "applied") {
-				returned = append(returned, eventsdb.MarkRetryBatchRow{ID: id, NextRetryAt: timestamp(id)})
-				applied[id] = true
+			s.Dead = s.Applied && kind == dispatch.Dead
+			if kind == dispatch.Retry {
+				s.DueAt = noon.Add(o.Result.Delay)
+				if s.Applied {
+					s.RetryAt = timestamp(id)
+				}
 			}
+			batch = append(batch, o)
+			want = append(want, s)
 		}
-		m.Retried = returned
-		for i, s := range m.Settlements(noon) {
-			isRetry := kinds[i] == dispatch.Retry
-			expect.Equal(t, "id of the next settlement", s.Row.ID, int64(i+1))
-			expect.Equal(t, fmt.Sprint("Applied of event ", s.Row.ID), s.Applied, !isRetry || applied[s.Row.ID])
-			var want queue.Settlement
-			if applied[s.Row.ID] {
-				want.RetryAt = timestamp(s.Row.ID)
-			}
-			if isRetry {
-				want.DueAt = noon.Add(time.Duration(i) * time.Second)
-			}
-			expect.Equal(t, fmt.Sprint("RetryAt of event ", s.Row.ID), s.RetryAt, want.RetryAt)
-			expect.Equal(t, fmt.Sprint("DueAt of event ", s.Row.ID), s.DueAt, want.DueAt)
+		w := PlanWrites(batch, Rules{Subscribers: []string{"only"}})
+		p := w.Settle
+		expect.Items(t, "owed rows", p.OwedIds, failures...)
+		for _, n := range []int{len(p.Subscribers), len(p.OldCounts), len(p.NewCounts), len(p.Errors), len(p.DelaysUs)} {
+			expect.Equal(t, "length of an array of the owed rows", n, len(failures))
 		}
+		w.Owed = returned
+		expect.Items(t, "settlements", w.Settlements(noon), want...)
 	})
 }
 
@@ -179,19 +136,6 @@ func TestOwedRows(t *testing.T) {
 			expect.Equal(t, "dead letters", dead, c.dead)
 		})
 	}
-}
-
-// The owed row then holds the failure, so the event's own row must not cause another delivery.
-func TestLoneSubscriberPublishesAFailedOwedEvent(t *testing.T) {
-	t.Parallel()
-	w := PlanWrites([]queue.Outcome{
-		{Row: &queue.Row{ID: 1, Owed: true}, Result: giveUp},
-		{Row: &queue.Row{ID: 2, Owed: true, Marked: true}, Result: giveUp},
-	}, Rules{Subscribers: []string{"mail"}, Columns: true})
-	expect.Items(t, "events to publish", w.Published, 1)
-	expect.Items(t, "owed rows", w.Settle.OwedIds, 1, 2)
-	w.Owed = []eventsdb.SettleRow{{ID: 1, Subscriber: "mail", DueAt: timestamp(1)}}
-	expect.Items(t, "settlements if only the first row has changed", flagsOf(w.Settlements(noon)), "1 dead", "2 unapplied")
 }
 
 func TestEventWithoutSubscriberIsOneDeadLetter(t *testing.T) {

@@ -106,6 +106,10 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 	}
 
 	for _, p := range view.FoldProblems(o.Problems) {
+		for _, u := range p.Unclaimed {
+			e.add("workers", ResultNote, "", "%s. These events get no published_at. To ignore a type, %s",
+				u.Text, words.HowToIgnoreAType)
+		}
 		harmless := []status.ProblemKind{
 			status.ProblemStarting, status.ProblemAwaited, status.ProblemDegraded, status.ProblemReplaying, status.ProblemAway,
 		}

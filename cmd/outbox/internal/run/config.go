@@ -82,11 +82,8 @@ func (f *runFlags) setGroup(config *outbox.Config) error {
 		return cli.UsageErrorf("--group: %v", err)
 	}
 	config.Since = f.since.Time
-	if f.config.Group == "" && !f.since.IsZero() {
-		return cli.UsageErrorf("--since needs --group; without a group, `outbox subscriber replay` sends earlier events")
-	}
-	if f.config.BeginNow && (f.config.Group == "" || !f.since.IsZero()) {
-		return cli.UsageErrorf("--begin-now needs --group, and excludes --since")
+	if f.config.BeginNow && !f.since.IsZero() {
+		return cli.UsageErrorf("--begin-now excludes --since")
 	}
 	return nil
 }

@@ -113,9 +113,9 @@ func addRunFlags(cmd *cobra.Command) *runFlags {
 
 	flags.StringVar(&f.config.Group, "group", "", "the `name` of this worker's group; each group receives all events")
 	flags.Var(&f.since, "since",
-		"at a subscriber's first start in a --group, also deliver past events with a published_at since then (30d, 2026-12-01)")
+		"at a subscriber's first start, also deliver past events with a published_at since then (30d, 2026-12-01)")
 	flags.BoolVar(&f.config.BeginNow, "begin-now", false,
-		"at a subscriber's first start in a --group, skip the earlier events that have no published_at yet, "+
+		"at a subscriber's first start, skip the earlier events that have no published_at yet, "+
 			"except for the dead letters that had no subscriber")
 	flags.BoolVar(&f.config.Single, "single", false,
 		"let one replica work while the others stand by, instead of sharing the aggregates")

@@ -48,10 +48,7 @@ If the service has run with the new name already, do not start the old version, 
 the new group's events again. Stop the workers and run this command. The two groups then merge, if
 they have a subscriber of the same name: an event that it has handled in either group stays handled.
 The command says how many events only one of them has handled, and asks first. Without a terminal, a
-merge needs --yes.
-
-If an event was a dead letter when you gave the unnamed group a name, the console may be unable to
-tell later whether a subscriber has received that event.`,
+merge needs --yes.`,
 		Example: `  outbox group rename '' billing
   outbox group rename billing invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, names []string) error {
@@ -94,7 +91,7 @@ group is written ''.`,
 			// because removing the placeholder loses no event.
 			onlyPoller := g.HasPoller && len(g.Subscribers) == 1
 			if g.Name == names[0] && !yes && !onlyPoller {
-				if confirmed, err := confirmLoss(ctx, app, conn, label, eventsdb.LossOfParams{Names: g.Subscribers, WholeGroup: true}); !confirmed {
+				if confirmed, err := confirmLoss(ctx, app, conn, label, eventsdb.LossOfParams{Names: g.Subscribers}); !confirmed {
 					return err
 				}
 			}

@@ -123,7 +123,7 @@ const searchPageSize = 10_000
 // undelivered returns a subscriber's backlog, its dead letters, and its events that wait for
 // another version.
 func undelivered(ctx context.Context, q *eventsdb.Queries, group, name string) ([]int64, error) {
-	loss, err := q.LossOf(ctx, eventsdb.LossOfParams{Names: []string{name}, WholeGroup: true, WithIds: true})
+	loss, err := q.LossOf(ctx, eventsdb.LossOfParams{Names: []string{name}, WithIds: true})
 	if err != nil {
 		return nil, err
 	}

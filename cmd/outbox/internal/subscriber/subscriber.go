@@ -226,7 +226,7 @@ func newForgetCommand(app *cli.App) *cobra.Command {
 letters. The events themselves stay, and the archive can delete them again.
 
 The subscriber own-poller stands for the poller of an adopted table. Forget it after that poller has
-stopped and the group that replaces it has started. Named groups then set published_at. The poller's
+stopped and the group that replaces it has started. The workers then set published_at. The poller's
 dead letters stay.`,
 		Example: `  outbox subscriber forget billing/analytics
   outbox subscriber forget own-poller`,

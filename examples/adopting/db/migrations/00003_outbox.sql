@@ -349,7 +349,7 @@ BEGIN
     RAISE EXCEPTION 'events.outbox: retry_count of event % would fall from % to %; it never falls',
         OLD.id, OLD.retry_count, NEW.retry_count
         USING ERRCODE = 'check_violation',
-              HINT = 'Set next_retry_at to retry an event, and leave retry_count.';
+              HINT = 'To retry an event, run outbox events retry or outbox dead retry.';
 END
 $$;
 
@@ -979,9 +979,9 @@ CREATE TABLE events.outbox_subscriber (
     types           TEXT[],                         -- as subscribed; NULL: not known
     patterns        TEXT[] NOT NULL DEFAULT '{%}',  -- the types as patterns for LIKE ANY
 
-    -- The subscriber skips events whose published_at is before `since`, which is normally infinity
-    -- in the unnamed group, and -infinity in a named group. A finite time asks for a backfill, a
-    -- walk through the table that turns the time into bits or owed rows.
+    -- The subscriber skips events whose published_at is before `since`. Without a checkpoint, a
+    -- finite time asks for a backfill, a walk through the table that turns the time into bits.
+    -- Infinity makes a row reader (07_retry_columns.sql).
     since           TIMESTAMPTZ NOT NULL DEFAULT 'infinity',
     walked          BIGINT,       -- the id that the backfill has reached
     missing_since   TIMESTAMPTZ,  -- when its group started without it
@@ -990,8 +990,8 @@ CREATE TABLE events.outbox_subscriber (
     -- that sees a new number drops its queued events.
     erasures        BIGINT NOT NULL DEFAULT 0,
 
-    -- The adopted dead letters that a subscriber of a named group has skipped. It gets them when an
-    -- operator retries them.
+    -- The adopted dead letters that the subscriber has skipped. It gets them when an operator
+    -- retries them.
     withheld        INT8MULTIRANGE NOT NULL DEFAULT '{}',
 
     -- The checkpoint (08_checkpoints.sql).
@@ -1094,7 +1094,7 @@ BEGIN
             SELECT FROM (SELECT o.event_type FROM events.outbox o
                          WHERE o.id = ANY (ARRAY[NEW.outbox_id]) ORDER BY o.id OFFSET 0) e,
                         events.outbox_subscriber s
-            WHERE (s.group_name <> ''
+            WHERE (s.since < 'infinity'
                    OR EXISTS (SELECT FROM events.outbox_bit(s.name, NEW.outbox_id)))
               AND e.event_type LIKE ANY (s.patterns))
         THEN NEW END;
@@ -1242,13 +1242,16 @@ DECLARE
     r RECORD;
     owed TID[];
 BEGIN
-    IF cardinality(owed_ids) > 0 THEN
+    IF cardinality(owed_ids) > 0 THEN -- a failure, or the end of one, changes the mirror
         PERFORM FROM events.outbox e
         WHERE e.id = ANY
             (ARRAY(SELECT o.id
                    FROM unnest(owed_ids, old_counts, delays_us) o (id, old_count, delay_us)
-                   WHERE o.old_count < 0 AND o.delay_us > -2))
-        ORDER BY e.id FOR KEY SHARE;
+                   WHERE o.old_count >= 0 OR o.delay_us > -2))
+          AND (COALESCE(e.published_at, 'infinity') = 'infinity'
+               OR e.id = ANY (ARRAY(SELECT o.id FROM unnest(owed_ids, delays_us) o (id, delay_us)
+                                    WHERE o.delay_us > -2)))
+        ORDER BY e.id FOR NO KEY UPDATE;
     END IF;
 
     IF server <> pg_postmaster_start_time() OR identities <> (
@@ -1396,7 +1399,7 @@ BEGIN
         WHERE o.id = ANY (ids)
           AND ((o.published_at IS NULL
                 OR EXISTS (SELECT FROM events.outbox_subscriber s
-                           WHERE s.name = subscriber_name AND s.group_name <> ''))
+                           WHERE s.name = subscriber_name AND s.since < 'infinity'))
                AND NOT EXISTS (SELECT FROM events.outbox_mark k
                                WHERE k.subscriber = subscriber_name AND k.block = o.id >> 10
                                  AND get_bit(k.bits, (o.id & 1023)::int) = 1)
@@ -1430,6 +1433,172 @@ $outbox_step$;
 DO $outbox_step$
 BEGIN
     IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 8' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
+-- db/schema/07_retry_columns.sql
+CREATE FUNCTION events.outbox_mirror(first_id BIGINT, last_id BIGINT) RETURNS VOID
+LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    UPDATE events.outbox e
+    SET retry_count = m.retry_count, last_error = m.last_error, next_retry_at = m.next_retry_at
+    FROM (SELECT o.ctid AS place, GREATEST(o.retry_count, worst.retry_count) AS retry_count,
+                 COALESCE(worst.last_error, o.last_error) AS last_error, worst.next_retry_at
+          FROM events.outbox o
+          LEFT JOIN LATERAL (
+              SELECT CASE WHEN isfinite(w.next_retry_at) THEN LEAST(w.retry_count, 9)
+                          ELSE GREATEST(w.retry_count, 10) END AS retry_count,
+                     w.last_error, w.next_retry_at
+              FROM events.outbox_owed w
+              WHERE w.outbox_id = o.id
+                AND (w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at))
+              ORDER BY isfinite(w.next_retry_at), w.retry_count DESC, w.next_retry_at, w.subscriber
+              LIMIT 1) worst ON true
+          WHERE o.published_at IS NULL AND o.id BETWEEN first_id AND last_id OFFSET 0) m
+    WHERE e.ctid = m.place AND (e.retry_count, e.last_error, e.next_retry_at)
+        IS DISTINCT FROM (m.retry_count, m.last_error, m.next_retry_at);
+END
+$$;
+
+CREATE FUNCTION events.outbox_follow_failure() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_bitmapscan = off SET enable_seqscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    event_id BIGINT;
+BEGIN
+    IF TG_RELID = to_regclass('events.outbox_owed') THEN
+        SELECT e.id INTO event_id FROM events.outbox e
+        WHERE e.id = COALESCE(NEW.outbox_id, OLD.outbox_id)
+          AND COALESCE(e.published_at, 'infinity') = 'infinity'
+          AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s)
+        FOR NO KEY UPDATE OF e;
+        IF FOUND THEN
+            PERFORM events.outbox_mirror(event_id, event_id);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_follow_failure() FROM PUBLIC;
+
+CREATE TRIGGER outbox_follow_failure
+AFTER INSERT ON events.outbox_owed
+FOR EACH ROW
+WHEN ((NEW.retry_count > 0 OR NEW.last_error IS NOT NULL OR NEW.next_retry_at = 'infinity')
+      AND NEW.subscriber <> '' AND NOT NEW.onward)
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE TRIGGER outbox_follow_changed_failure
+AFTER UPDATE OF retry_count, last_error, next_retry_at ON events.outbox_owed
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE TRIGGER outbox_follow_ended_failure
+AFTER DELETE ON events.outbox_owed
+FOR EACH ROW
+WHEN ((OLD.retry_count > 0 OR OLD.last_error IS NOT NULL OR OLD.next_retry_at = 'infinity')
+      AND pg_trigger_depth() = 0)
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE FUNCTION events.outbox_hand_over_columns() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    mirrored BOOLEAN;
+    mirrors BOOLEAN;
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN COALESCE(NEW, OLD);
+    END IF;
+    IF TG_OP = 'INSERT' AND EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = NEW.name)
+    THEN
+        RETURN NEW; -- it is a conflict, and changes nothing
+    END IF;
+    IF TG_OP = 'DELETE' AND OLD.name = 'own-poller' AND OLD.types IS NULL THEN
+        UPDATE events.outbox SET next_retry_at = 'infinity'
+        WHERE published_at IS NULL AND retry_count >= 10
+          AND next_retry_at IS DISTINCT FROM 'infinity';
+        UPDATE events.outbox_meta SET adopted_up_to = (SELECT max(e.id) FROM events.outbox e)
+        WHERE singleton;
+    END IF;
+    SELECT (max(s.since) < 'infinity') IS TRUE,
+           (GREATEST(max(s.since) FILTER (WHERE s.name IS DISTINCT FROM OLD.name), NEW.since)
+            < 'infinity') IS TRUE
+    INTO mirrored, mirrors FROM events.outbox_subscriber s;
+    IF mirrored = mirrors THEN
+        RETURN COALESCE(NEW, OLD);
+    END IF;
+
+    LOCK TABLE events.outbox_owed IN SHARE MODE; -- no failure is written under the former rule
+    IF mirrored THEN
+        DELETE FROM events.outbox_group g WHERE g.name = '' AND NEW.types IS NOT NULL;
+        WITH adopted AS (DELETE FROM events.outbox_owed w WHERE w.subscriber = 'own-poller'
+                         RETURNING w.outbox_id)
+        UPDATE events.outbox e SET next_retry_at = NULL
+        WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
+          AND e.id NOT IN (SELECT a.outbox_id FROM adopted a);
+        RETURN COALESCE(NEW, OLD);
+    END IF;
+    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                                    retry_count, last_error, next_retry_at)
+    SELECT e.id,
+           CASE WHEN e.last_error LIKE 'no subscriber for event %' THEN '' ELSE 'own-poller' END,
+           e.aggregate_type, e.aggregate_id, false, COALESCE(e.retry_count, 0), e.last_error,
+           'infinity'
+    FROM events.outbox e
+    WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity'
+      AND CASE TG_OP
+          WHEN 'DELETE' THEN e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)
+              OR EXISTS (SELECT FROM events.outbox_subscriber s WHERE e.id <@ s.withheld)
+          ELSE NOT EXISTS (
+              SELECT FROM events.outbox_owed w
+              WHERE w.outbox_id = e.id AND w.subscriber NOT IN (
+                  SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')
+              OFFSET 0) END
+    ON CONFLICT DO NOTHING;
+    PERFORM events.outbox_mirror(min(f.id), max(f.id))
+    FROM (SELECT w.outbox_id FROM events.outbox_owed w
+          UNION ALL
+          SELECT e.id FROM events.outbox e
+          WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL) f (id)
+    HAVING count(*) > 0;
+    RETURN COALESCE(NEW, OLD);
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_hand_over_columns() FROM PUBLIC;
+
+CREATE TRIGGER outbox_hand_over_columns
+BEFORE INSERT OR UPDATE OF since OR DELETE ON events.outbox_subscriber
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_hand_over_columns();
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 9';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 9' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1470,7 +1639,7 @@ DECLARE
     scanned INTEGER;
     lacking BIGINT[];
 BEGIN
-    SELECT s.group_name <> '', s.since INTO named, since FROM events.outbox_subscriber s
+    SELECT s.since < 'infinity', s.since INTO named, since FROM events.outbox_subscriber s
     WHERE s.name = subscriber_name;
     unmarked := '{}';
     IF only_unpublished OR named IS NOT TRUE THEN
@@ -1587,7 +1756,7 @@ BEGIN
     advanced := FOUND AND remaining <> stored.checkpoint;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 9';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 10';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1604,7 +1773,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 9' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 10' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1655,13 +1824,6 @@ BEGIN
     END IF;
 
     IF TG_OP = 'DELETE' THEN
-        IF OLD.name = 'own-poller' AND OLD.types IS NULL THEN
-            UPDATE events.outbox SET next_retry_at = 'infinity'
-            WHERE published_at IS NULL AND retry_count >= 10
-              AND next_retry_at IS DISTINCT FROM 'infinity';
-            UPDATE events.outbox_meta SET adopted_up_to = (SELECT max(e.id) FROM events.outbox e)
-            WHERE singleton;
-        END IF;
         RETURN NULL;
     END IF;
     IF NEW.missing_since IS NOT NULL THEN
@@ -1684,7 +1846,7 @@ BEGIN
                COALESCE(last_awaited, '{}'),
                COALESCE(range_agg(int8range(u.first_id, NULLIF(u.last_id, 9223372036854775807),
                                             '[]')), '{}'),
-               CASE NEW.group_name WHEN '' THEN now() ELSE NEW.since END
+               CASE NEW.since WHEN 'infinity' THEN now() ELSE NEW.since END
         FROM events.outbox_ranges(events.outbox_checkpoint(NEW.name)) r,
              events.outbox_unmarked(NEW.name, r.first_id, r.last_id, 2147483647) u;
     END IF;
@@ -1803,7 +1965,7 @@ AFTER INSERT OR UPDATE OF name, types, missing_since, registration OR DELETE
 ON events.outbox_subscriber
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_end_registration();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 10';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 11';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1820,7 +1982,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 10' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 11' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1846,34 +2008,31 @@ BEGIN
     IF current_setting('outbox.erasing', true) = 'on' THEN
         RETURN OLD;
     END IF;
-    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s
-                   WHERE (s.since < 'infinity' OR s.group_name <> ''))
+    IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.since < 'infinity')
        AND NOT EXISTS (SELECT FROM events.outbox_owed UNION ALL SELECT FROM events.outbox_period)
     THEN
         RETURN OLD;
     END IF;
     IF EXISTS (SELECT FROM events.outbox_backlog(OLD.id, OLD.event_type, OLD.published_at))
        OR EXISTS (SELECT FROM events.outbox_subscriber s
-           WHERE (s.since < 'infinity' OR s.group_name <> '')
+           WHERE s.since < 'infinity'
              AND OLD.event_type LIKE ANY (s.patterns)
              AND COALESCE(OLD.published_at, 'infinity') >= s.since
              AND COALESCE((SELECT get_bit(m.bits, (OLD.id & 1023)::int) FROM events.outbox_mark m
                            WHERE m.subscriber = s.name AND m.block = OLD.id >> 10), 0) = 0)
-       OR EXISTS (SELECT
-           FROM ((SELECT o.subscriber FROM events.outbox_owed o
-                  WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
-                 UNION ALL
-                 (SELECT o.subscriber FROM events.outbox_owed o
-                  WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
-                    AND o.aggregate_id = OLD.aggregate_id
-                    AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
-                  ORDER BY o.aggregate_type OFFSET 0)) w
-           WHERE OLD.published_at IS NOT NULL OR OLD.next_retry_at = 'infinity'
-              OR w.subscriber = ANY (ARRAY(SELECT s.name FROM events.outbox_subscriber s
-                                           WHERE s.group_name <> '')))
+       OR EXISTS (SELECT FROM events.outbox_owed o
+           WHERE o.outbox_id = ANY (ARRAY[OLD.id]) ORDER BY o.outbox_id OFFSET 0)
+       OR EXISTS (SELECT FROM events.outbox_owed o
+           WHERE o.aggregate_type = ANY (ARRAY[OLD.aggregate_type])
+             AND o.aggregate_id = OLD.aggregate_id
+             AND o.next_retry_at < 'infinity' AND o.onward AND o.outbox_id < OLD.id
+           ORDER BY o.aggregate_type OFFSET 0)
+       OR OLD.published_at IS NULL AND EXISTS (SELECT FROM events.outbox_group g WHERE g.stamps)
+           AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s)
     THEN
         IF OLD.published_at IS NULL AND OLD.next_retry_at = 'infinity'
            AND TG_RELID = to_regclass('events.outbox')
+           AND EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.since = 'infinity')
         THEN
             UPDATE events.outbox e SET published_at = now(), next_retry_at = NULL
             WHERE e.ctid = OLD.ctid;
@@ -1975,7 +2134,7 @@ AFTER INSERT ON events.outbox_deleted
 DEFERRABLE INITIALLY DEFERRED
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_clear_marks();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 11';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 12';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1992,7 +2151,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 11' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 12' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2036,7 +2195,7 @@ WHEN (NEW.event_type <> OLD.event_type
       AND (NEW.aggregate_type <> OLD.aggregate_type OR NEW.aggregate_id <> OLD.aggregate_id))
 EXECUTE FUNCTION events.outbox_refuse_key();
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 12';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 13';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2173,7 +2332,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 12' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 13' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2260,40 +2419,6 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_move_due() FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 13';
-$outbox_sql$;
-            RETURN;
-        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-            IF try = 10 THEN
-                RAISE;
-            END IF;
-        END;
-        PERFORM pg_catalog.pg_sleep(2);
-    END LOOP;
-END
-$outbox_step$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-DO $outbox_step$
-BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 13' THEN
-        RETURN;
-    END IF;
-    FOR try IN 1..10 LOOP
-        BEGIN
-            EXECUTE $outbox_sql$
-SET LOCAL lock_timeout = '1s';
--- db/schema/12_inbox.sql
-CREATE TABLE events.outbox_received (
-    source       TEXT NOT NULL,
-    id           TEXT NOT NULL,
-    received_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
-    PRIMARY KEY (source, id)
-);
-
-CREATE INDEX outbox_received_at_idx
-ON events.outbox_received (received_at);
 COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 14';
 $outbox_sql$;
             RETURN;
@@ -2312,6 +2437,40 @@ $outbox_step$;
 DO $outbox_step$
 BEGIN
     IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 14' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
+-- db/schema/12_inbox.sql
+CREATE TABLE events.outbox_received (
+    source       TEXT NOT NULL,
+    id           TEXT NOT NULL,
+    received_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
+    PRIMARY KEY (source, id)
+);
+
+CREATE INDEX outbox_received_at_idx
+ON events.outbox_received (received_at);
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 15';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 15' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2406,11 +2565,11 @@ AS $$
                   WHERE o.id = ANY (ARRAY[w.outbox_id]) ORDER BY o.id OFFSET 0) e
     WHERE w.retry_count > 0 OR num_nonnulls(w.last_error) = 1 OR w.next_retry_at = 'infinity'
     UNION ALL
-    -- A failure in the event's own row belongs to the unnamed group.
+    -- The event's own row has a failure too, unless it is the mirror.
     SELECT e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.payload, e.occurred_at,
            e.retry_count, e.last_error, e.next_retry_at,
            (SELECT min(s.name) FROM events.outbox_subscriber s
-            WHERE s.group_name = '' AND s.missing_since IS NULL
+            WHERE s.since = 'infinity' AND s.missing_since IS NULL
               AND e.event_type LIKE ANY (s.patterns)
               AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
             HAVING count(*) = 1)
@@ -2418,9 +2577,10 @@ AS $$
           WHERE o.published_at IS NULL AND o.next_retry_at
               BETWEEN (SELECT '-infinity'::timestamptz) AND (SELECT 'infinity'::timestamptz)
           ORDER BY o.next_retry_at OFFSET 0) e
+    WHERE (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 15';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 16';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2449,7 +2609,7 @@ FROM events.outbox_failed();
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 15' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 16' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2501,16 +2661,14 @@ BEGIN
     SELECT u.name, u.group_name, u.types, u.received, u.since, u.claims INTO STRICT s
     FROM events.outbox_subscriber u WHERE u.name = subscriber_name;
 
-    IF s.group_name <> '' THEN
+    IF s.since < 'infinity' THEN
         searched := events.outbox_checkpoint(s.name);
-    ELSIF s.since = 'infinity' THEN -- below the first unpublished event, published_at alone decides
+    ELSE -- below the first unpublished event, published_at alone decides for a row reader
         searched := int8multirange(int8range(
             COALESCE((SELECT e.id FROM events.outbox e
                       WHERE e.published_at IS NULL ORDER BY e.id LIMIT 1), newest),
             NULL));
         unread_ids := '{(,)}' - searched;
-    ELSE
-        searched := '{(,)}';
     END IF;
     SELECT unread_ids
            + COALESCE(range_agg(int8range(z.first_id, NULLIF(z.last_id, highest), '[]')), '{}'),
@@ -2561,7 +2719,7 @@ BEGIN
                   AND l.database = (SELECT d.oid FROM pg_database d
                                     WHERE d.datname = current_database())
                   AND l.pid <> pg_backend_pid()),
-        CASE s.group_name WHEN '' THEN LEAST(s.since, now()) ELSE s.since END,
+        CASE s.since WHEN 'infinity' THEN now() ELSE s.since END,
         unread_ids, maybe_unread_ids, owed_ids, maybe_owed_ids, unclaimed_ids);
 END
 $$;
@@ -2638,7 +2796,7 @@ CREATE TRIGGER outbox_restart_subscriptions
 AFTER TRUNCATE ON events.outbox_attempt
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_track_subscriptions();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 16';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 17';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2655,7 +2813,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 16' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 17' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2796,7 +2954,7 @@ WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> '
            @> '{id, event, kept_at, kept_by}');
 
 SELECT events.outbox_drop_statistics('events.outbox');
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 17';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 18';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2813,7 +2971,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 17' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 18' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2844,7 +3002,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 18';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 19';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2861,7 +3019,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 18' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 19' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2943,7 +3101,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 19';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 20';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2960,7 +3118,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 19' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 20' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3041,7 +3199,12 @@ BEGIN
         RAISE EXCEPTION 'schema 15 would lose the progress of these groups: %', names USING ERRCODE = 'object_in_use',
             HINT = 'keep one with `outbox group rename NAME ''''`, and remove the others with `outbox group forget NAME`';
     END IF;
-    SELECT string_agg(s.name, ', ' ORDER BY s.name) INTO names FROM events.outbox_subscriber s WHERE s.since < 'infinity';
+    SELECT string_agg(s.name, ', ' ORDER BY s.name) INTO names FROM events.outbox_subscriber s WHERE s.since < 'infinity'
+      AND (events.outbox_schema_version() < 29 OR s.missing_since IS NOT NULL OR EXISTS (
+          SELECT FROM events.outbox e
+          LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
+          WHERE e.published_at >= s.since AND e.event_type LIKE ANY (s.patterns)
+            AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1));
     IF names IS NOT NULL THEN
         RAISE EXCEPTION 'schema 15 would forget which events these subscribers have missed: %', names USING ERRCODE = 'object_in_use',
             HINT = 'run a worker that has them, or remove them with `outbox subscriber forget NAME`';
@@ -3207,6 +3370,7 @@ DROP FUNCTION IF EXISTS events.outbox_drop_statistics(of_table regclass);
 DROP FUNCTION IF EXISTS events.outbox_envelope(about uuid, key text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb);
 DROP FUNCTION IF EXISTS events.outbox_failed();
 DROP FUNCTION IF EXISTS events.outbox_fence(subscriber_name text, token bigint);
+DROP FUNCTION IF EXISTS events.outbox_mirror(first_id bigint, last_id bigint);
 DROP FUNCTION IF EXISTS events.outbox_move_due(OUT moved integer, OUT refused integer, OUT more boolean, OUT next_at timestamp with time zone);
 DROP FUNCTION IF EXISTS events.outbox_notify_mode();
 DROP FUNCTION IF EXISTS events.outbox_own(writer xid);
@@ -3272,7 +3436,9 @@ DROP FUNCTION IF EXISTS events.outbox_check_owed();
 DROP FUNCTION IF EXISTS events.outbox_clear_marks();
 DROP FUNCTION IF EXISTS events.outbox_end_registration();
 DROP FUNCTION IF EXISTS events.outbox_fence_receipt();
+DROP FUNCTION IF EXISTS events.outbox_follow_failure();
 DROP FUNCTION IF EXISTS events.outbox_follow_subscriber();
+DROP FUNCTION IF EXISTS events.outbox_hand_over_columns();
 DROP FUNCTION IF EXISTS events.outbox_keep_dropped();
 DROP FUNCTION IF EXISTS events.outbox_keep_order();
 DROP FUNCTION IF EXISTS events.outbox_keep_owed();

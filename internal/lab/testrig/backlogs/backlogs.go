@@ -15,7 +15,7 @@ import (
 // State is a reason for which events wait.
 type State struct {
 	Name string
-	// Group is "billing", or "" for the lone subscriber of the unnamed group.
+	// Group is "billing", or "" for a row reader.
 	Group string
 	sql   string
 }
@@ -43,7 +43,9 @@ func failInRow(values, where string) string {
 	return "UPDATE events.outbox e SET (retry_count, last_error, next_retry_at) = (" + values + ") WHERE " + where + ";"
 }
 
-var processed = mark("true") + published + `UPDATE events.outbox_subscriber SET (unread, anchor_id, anchor_at) =
+var processed = read + published
+
+var read = mark("true") + `UPDATE events.outbox_subscriber SET (unread, anchor_id, anchor_at) =
 	(SELECT int8multirange(int8range(id + 1, NULL)), id, occurred_at FROM events.outbox ORDER BY id DESC LIMIT 1);`
 
 // Idle has no waiting events.
@@ -58,23 +60,21 @@ var All = []State{
 	{"all starting", "billing", "UPDATE events.outbox_subscriber SET since = clock_timestamp()"},
 	{"one held", "billing", oneAggregate + mark("e.id = 1 OR NOT "+first) + owe(retry, "e.id = 1 AND "+first)},
 	{"all held", "billing", oneAggregate + mark("e.id = 1") + owe(retry, "e.id = 1")},
-	{"one retrying", "billing", processed + owe(retry, first)},
-	{"all retrying", "billing", processed + owe(retry, "true")},
-	{"all dead", "billing", processed + owe(dead, "true")},
+	{"one retrying", "billing", read + owe(retry, first)},
+	{"all retrying", "billing", read + owe(retry, "true")},
+	{"all dead", "billing", read + owe(dead, "true")},
 	{"all replaying", "billing", oneAggregate + processed + owe("0, NULL, now()", "e.id = 1") + "UPDATE events.outbox_owed SET onward = true"},
 	{"standby", "billing", processed + `INSERT INTO events.outbox_period
 		(subscriber, number, group_name, since, served, awaited, unread, published_from)
 		VALUES ('billing/new', 1, 'billing', now(), '{}', '{*}', '{[1,)}', '-infinity')`},
 	{"scheduled", "billing", processed + "SELECT events.schedule(id::text, now() + interval '1 day', 'order', id::text, 'Due') FROM events.outbox"},
-	{"lone idle", "", published},
-	{"lone down", "", ""},
-	{"lone held", "", oneAggregate + failInRow(retry, "e.id = 1")},
-	{"lone retrying", "", failInRow(retry, "true")},
-	{"lone dead", "", failInRow(dead, "true")},
+	{"row reader held", "", oneAggregate + failInRow(retry, "e.id = 1")},
+	{"row reader retrying", "", failInRow(retry, "true")},
+	{"row reader dead", "", failInRow(dead, "true")},
 }
 
 // Load returns a database in this state. The subscribers are named s1, s2 and so on, and want all
-// five types of the events. The unnamed group gets only one.
+// five types of the events. A row reader is the only one.
 func (s State) Load(t testing.TB, subscribers, events int) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)

@@ -20,6 +20,7 @@ const (
 	WrongDeath  Kind = "wrong dead letter"
 	WrongEffect Kind = "not exactly once"
 	FalseHealth Kind = "healthy while stuck"
+	FalseRow    Kind = "false in events.outbox"
 )
 
 // NoEvent is the event of a violation that concerns a whole subscriber.
@@ -55,11 +56,17 @@ func (h *History) check(finished bool) (all []Violation) {
 		}
 		c.checkArchive()
 		c.checkStatus()
+		if h.Mirrored {
+			c.checkPublished(finished)
+		}
 		if finished {
 			c.checkOutcomes()
 			c.checkEffects()
 		}
 		all = append(all, c.found...)
+	}
+	if finished && h.Mirrored {
+		all = append(all, h.checkRows()...)
 	}
 	return all
 }

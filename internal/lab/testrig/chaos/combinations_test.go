@@ -329,12 +329,9 @@ func TestNewSubscriberInheritsNoFailure(t *testing.T) {
 		s.publish("A", 10, 1, 2)
 		s.awaitCalls(a, 10)
 		w.stop()
-		// A named group sets published_at on a failed event, so b starts after that event.
-		var first int
-		s.must(s.db.Pool.QueryRow(s.Context(), "SELECT min((payload->'data'->>'N')::int) FROM events.outbox WHERE published_at IS NULL").Scan(&first))
 
 		s.start(outbox.Config{}, a, b)
-		s.expect(b, 10, upTo(2)[first-1:]...)
+		s.expect(b, 10, 1, 2) // The failed events are still unpublished.
 		for _, p := range s.awaitStatus("10 failures", func(o *status.Overview) bool { return o.Retrying == 10 }).Problems {
 			if p.Subscriber == s.stored(b) {
 				s.Errorf("status says: %s", p.Title)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/specified"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 	"github.com/outbox/outbox/migrations"
 )
@@ -40,9 +41,9 @@ type database struct {
 // oldEvents is the number of published events that an old outbox starts with.
 const oldEvents = 20_000
 
-// newDatabase starts a primary and its standby. If old is set, package aged fills the outbox with
+// newDatabase starts a primary and its standby. If s.old is set, package aged fills the outbox with
 // published events, which no subscriber of the run may receive.
-func newDatabase(t *testing.T, old bool) *database {
+func newDatabase(t *testing.T, s *schedule) *database {
 	replicating := func(o *temppg.Options) {
 		o.Settings = map[string]string{"wal_keep_size": "256MB", "wal_retrieve_retry_interval": "200ms", "log_line_prefix": "%m [%p] %a "}
 	}
@@ -56,7 +57,7 @@ func newDatabase(t *testing.T, old bool) *database {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if old {
+	if s.old {
 		err = aged.Fill(t.Context(), d.pool, oldEvents, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -68,7 +69,7 @@ func newDatabase(t *testing.T, old bool) *database {
 	_, err = d.pool.Exec(t.Context(), `
 		CREATE TABLE published (event int PRIMARY KEY);
 		CREATE TABLE effect (position serial, subscriber text, event int);
-		CREATE TABLE flush ();`+promisedSchema+renumberedSchema)
+		CREATE TABLE flush ();`+promisedSchema+renumberedSchema+";"+specified.Schema(s.auditor != nil))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,10 +117,14 @@ const (
 		        WHERE o.subscriber = s.name AND o.aggregate_id = e.aggregate_id AND o.next_retry_at < 'infinity'
 		          AND (o.outbox_id = e.id OR o.onward AND o.outbox_id < e.id))`
 
-	// Only the subscriber "all" can be alone in the unnamed group and refuse events.
+	// unfinishedSQL selects the events that are queued, or are neither published nor dead.
+	unfinishedSQL = selectEvents + `
+		WHERE e.published_at IS NULL AND e.next_retry_at IS DISTINCT FROM 'infinity'
+		      AND e.id NOT IN (SELECT outbox_id FROM events.outbox_owed)
+		   OR e.id IN (SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at < 'infinity')`
+
 	deadSQL = selectEvents + `
-		WHERE e.id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = $1 AND next_retry_at = 'infinity')
-		   OR e.published_at IS NULL AND e.next_retry_at = 'infinity' AND $1 = 'all'`
+		WHERE e.id IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = $1 AND next_retry_at = 'infinity')`
 )
 
 // noteMarks sets [Call.Marked] on the calls whose event the database has marked. A later fault
@@ -181,6 +186,7 @@ func (r *run) noteFates(pool *pgxpool.Pool, ofMissing func(Fate) Fate) {
 func (r *run) archive() {
 	r.db.deleting.Lock()
 	defer r.db.deleting.Unlock()
+	r.noteRows()
 	r.whileUp(func() {
 		from := r.now()
 		r.despiteLocks(func() error {

@@ -53,4 +53,8 @@
 //     recorded.
 //   - A TypedTx handler takes effect once.
 //   - `outbox status` names a problem while a subscriber is stuck.
+//   - An event gets its published_at only after each subscriber's first delivery, and until then it
+//     shows its worst failure. Only a dead letter raises retry_count to 10. The specification's
+//     queries agree with `outbox status`. A row reader suspends these rules.
+//   - The audit has each event that is published or deleted. One seed in six, such as 3, has one.
 package chaos

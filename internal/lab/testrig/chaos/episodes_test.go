@@ -180,6 +180,7 @@ func replay(subscriber string) episode {
 
 func release(p program, replicas int) episode {
 	return episode{fmt.Sprintf("deploy %d of %s", replicas, p), func(r *run) {
+		defer r.changing(p.Group)()
 		r.deploy(p, replicas)
 		r.expect(p, r.now())
 	}}
@@ -192,36 +193,17 @@ func detour(right, other program, meanwhile episode) episode {
 		return slices.DeleteFunc(a.subscribers(), func(name string) bool { return slices.Contains(b.subscribers(), name) })
 	}
 	return episode{fmt.Sprintf("deploy %s, %s, go back", other, meanwhile.text), func(r *run) {
-		from := r.now()
+		defer r.changing(right.Group)()
 		missing := only(right, other)
 		r.deploy(other, 1)
 		r.sleep(disturbanceTime)
 		r.noteStuck(missing...)
 		meanwhile.play(r)
-		// Do not archive until the returning subscribers have found their undelivered events.
-		r.db.deleting.Lock()
-		defer r.db.deleting.Unlock()
-		if right.Group == "" { // In the unnamed group, absent subscribers do not block the archive.
-			r.unprotect(missing, from)
-		}
 		r.deploy(right, 2)
-		if right.Group == "" {
-			r.awaitBackfills(missing)
-		}
 		for _, name := range only(other, right) {
 			r.whileUp(func() { r.despiteLocks(func() error { return actions.Forget(r.ctx, r.db.pool, name) }) })
 		}
 	}}
-}
-
-// awaitBackfills waits for the subscribers' backfills, which run after the partitions are taken.
-func (r *run) awaitBackfills(subscribers []string) {
-	const backfilling = "SELECT name FROM events.outbox_subscriber WHERE name = ANY ($1) AND isfinite(since)"
-	r.await("the backfills", func() bool {
-		var names []string
-		r.whileUp(func() { names = column[string](r, r.db.pool, backfilling, subscribers) })
-		return len(names) == 0
-	})
 }
 
 func (r *run) unprotect(subscribers []string, from time.Duration) {
@@ -239,6 +221,7 @@ func joinLate(p program) episode {
 		r.db.deleting.Lock()
 		defer r.db.deleting.Unlock()
 		p.Since = r.began
+		defer r.changing(p.Group)()
 		r.deploy(p, 1)
 		r.unprotect(p.subscribers(), 0)
 		r.expect(p, 0)

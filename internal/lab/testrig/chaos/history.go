@@ -22,6 +22,10 @@ type History struct {
 	Events      []Event
 	Subscribers map[string]*Subscriber // by stored name
 	Faults      []Fault
+	Deploys     []Deploy
+	// Mirrored is true if no row reader was registered, so that each [Row] must be true.
+	Mirrored bool
+	Audited  bool // a group has had an audit from the beginning
 }
 
 // Fate is how the transaction of an event ended.
@@ -45,6 +49,7 @@ type Event struct {
 	Archived  Span // the archive run that deleted the event, if any
 	// CommitSent is when the publisher sent COMMIT. It is zero if that time is unknown.
 	CommitSent time.Duration
+	Row        Row
 }
 
 // Subscriber is the history of one subscriber, in all replicas.

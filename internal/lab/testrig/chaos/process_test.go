@@ -46,7 +46,8 @@ func (r *run) start(of program) *process {
 	p := &process{ready: make(chan struct{}), working: make(chan struct{}), drained: make(chan struct{}), ended: make(chan struct{})}
 	// Beside many subscribers, an application_name has room for only seven bytes.
 	p.name = fmt.Sprintf("%.4s%d", cmp.Or(of.Group, "anon"), r.started.Add(1))
-	encoded, err := json.Marshal(job{of, r.db.address(p.name), r.server.URL + "/" + p.name})
+	audits := r.schedule.auditor != nil && r.schedule.auditor.Group == of.Group
+	encoded, err := json.Marshal(job{of, r.db.address(p.name), r.server.URL + "/" + p.name, audits})
 	r.must(err)
 	self, err := os.Executable()
 	r.must(err)

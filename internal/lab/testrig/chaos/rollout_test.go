@@ -49,6 +49,7 @@ func (d *rollout) episode() episode {
 
 func (d *rollout) play(r *run) {
 	began := r.now()
+	defer r.changing(d.next.Group)()
 	r.locked(func() {
 		r.types += d.eventType
 		if !d.addsSubscriber() {

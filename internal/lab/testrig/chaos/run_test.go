@@ -66,8 +66,9 @@ var errPassed = errors.New("passed")
 
 func play(t *testing.T, s *schedule) {
 	r := &run{
-		schedule: s, db: newDatabase(t, s.old), began: time.Now(), dice: rand.New(rand.NewPCG(s.seed, 1)), groups: make(map[string]*group),
-		history: History{Subscribers: make(map[string]*Subscriber)}, receivers: make(map[string]*receiver), processes: make(map[string]*process),
+		schedule: s, db: newDatabase(t, s), began: time.Now(), dice: rand.New(rand.NewPCG(s.seed, 1)), groups: make(map[string]*group),
+		history:   History{Subscribers: make(map[string]*Subscriber), Mirrored: true, Audited: s.auditor != nil},
+		receivers: make(map[string]*receiver), processes: make(map[string]*process),
 		types: s.types, publishUntil: Never,
 	}
 	for _, p := range s.programs {
@@ -121,11 +122,13 @@ func (r *run) direct() {
 		for !over.Load() {
 			r.sleep(time.Second)
 			r.noteMarks()
+			r.noteRows()
 		}
 	})
 	for _, a := range r.schedule.acts {
 		r.perform(a)
 		r.catchUp(r.subscribers()...)
+		r.noteRows()
 		r.locked(func() { r.judge(r.history.CheckSoFar()) })
 	}
 	over.Store(true)
@@ -134,12 +137,12 @@ func (r *run) direct() {
 	r.catchUp(r.subscribers()...)
 	r.await("the marks of all accepted events", func() bool { return r.noteMarks() == 0 })
 	r.await("published_at, and the end of all retries", func() bool {
-		return len(column[int](r, r.db.pool, selectEvents+`WHERE published_at IS NULL AND next_retry_at IS DISTINCT FROM 'infinity'
-			OR id IN (SELECT outbox_id FROM events.outbox_owed WHERE next_retry_at < 'infinity')`)) == 0
+		return len(column[int](r, r.db.pool, unfinishedSQL)) == 0
 	})
 	for _, g := range r.groups {
 		r.stop(g.replicas...)
 	}
+	r.noteLastRows()
 	r.locked(func() {
 		for name, s := range r.history.Subscribers {
 			s.Dead = column[int](r, r.db.pool, deadSQL, name)
@@ -326,7 +329,8 @@ func (r *run) summary() string {
 	for _, f := range r.history.Faults {
 		faults[f.Kind]++
 	}
-	return fmt.Sprintf("%d events, %d processes, calls %v, faults %v, scheduled: %s", len(r.history.Events), len(r.processes), answers, faults, r.promises)
+	return fmt.Sprintf("%d events, %d processes, calls %v, faults %v, scheduled: %s, mirrored: %t, audited: %t",
+		len(r.history.Events), len(r.processes), answers, faults, r.promises, r.history.Mirrored, r.history.Audited)
 }
 
 // keep saves the history, the servers' logs and the tables of a run that has failed.

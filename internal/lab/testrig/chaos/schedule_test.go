@@ -17,6 +17,7 @@ type schedule struct {
 	old      bool       // whether the outbox starts with years of history
 	types    string     // the event types that publishers draw from at first, with repetitions
 	programs []*program // the programs after the episodes planned so far
+	auditor  *program   // the group that has an audit, or nil
 	opening  act        // played before the first event is published
 	acts     []act
 
@@ -49,13 +50,16 @@ func newSchedule(seed uint64, long, unnamedOnly bool) *schedule {
 	relay := &program{Group: "relay", Subscriptions: []subscription{{Name: "broker", Kind: plain, Types: "*"}}}
 	search := &program{Group: "search", Subscriptions: []subscription{{Name: "index", Kind: batch, Types: "B"}}}
 	switch {
-	case seed%3 == 2: // A lone subscriber keeps its state in the event's own row.
+	case seed%3 == 2: // The commonest program has one subscriber.
 		all.Kind = pick(s, plain, batch, transactional, sharing)
 		shop.Subscriptions = []subscription{all}
 	case unnamedOnly:
 		shop.Subscriptions = append(shop.Subscriptions, mail.Subscriptions[:2]...)
 	case seed%3 == 0:
 		shop.Group = "shop"
+		if seed%2 == 1 {
+			s.auditor = mail
+		}
 	}
 	switch {
 	case !long || seed%7 >= 2:

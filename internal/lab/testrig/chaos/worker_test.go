@@ -39,6 +39,7 @@ const (
 type job struct {
 	Program            program
 	Database, Receiver string
+	Audit              bool
 }
 
 // program is one release of a group.
@@ -89,7 +90,7 @@ func work(encoded string) error {
 	defer stop()
 	zerolog.TimeFieldFormat = clockFormat
 	w, err := outbox.NewWorker(outbox.Config{
-		DatabaseURL: j.Database, Group: j.Program.Group, Since: j.Program.Since,
+		DatabaseURL: j.Database, Group: j.Program.Group, Since: j.Program.Since, Audit: j.Audit,
 		Concurrency: 16, HandlerTimeout: time.Hour,
 		Retry: outbox.Ladder(50*time.Millisecond, 300*time.Millisecond, time.Second), MaxAttempts: 1000,
 		Log: zerolog.New(os.Stdout).Level(zerolog.InfoLevel).With().Timestamp().Logger(),

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/lab/testrig/specified"
 	"github.com/outbox/outbox/internal/operate/inspect"
 )
 
@@ -18,12 +19,22 @@ type booking struct {
 	Replica    int
 }
 
-func createBookings(ctx context.Context, url string) error {
+// tables returns the function that creates the tables for bookings and checks. testdb caches a
+// template for each function, so these two cannot be one closure.
+func (h history) tables() func(context.Context, string) error {
+	if h.is(audited) {
+		return func(ctx context.Context, url string) error { return createTables(ctx, url, true) }
+	}
+	return func(ctx context.Context, url string) error { return createTables(ctx, url, false) }
+}
+
+func createTables(ctx context.Context, url string, hasAudit bool) error {
 	conn, err := pgx.Connect(ctx, url)
 	if err != nil {
 		return err
 	}
-	_, err = conn.Exec(ctx, "CREATE TABLE booked (serial bigserial, event bigint, subscriber text, replica int); ANALYZE")
+	_, err = conn.Exec(ctx, specified.Schema(hasAudit)+
+		"CREATE TABLE booked (serial bigserial, event bigint, subscriber text, replica int); ANALYZE")
 	return errors.Join(err, conn.Close(ctx))
 }
 
@@ -121,7 +132,7 @@ func (p *player) checkDead(s *subscriber, e *event) error {
 	if !isDead(outcome) {
 		return fmt.Errorf("%w: %s is %s for %s, want a dead letter", errLost, e, outcome.Answer, s.name)
 	}
-	s.debts[e] = debt{duty: must, dead: true}
+	s.debts[e] = debt{duty: must, dead: true, first: s.debts[e].first}
 	return nil
 }
 

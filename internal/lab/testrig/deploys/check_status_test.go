@@ -43,6 +43,10 @@ func (p *player) checkStatus() error {
 	if overview.Verdict != status.Well && p.areOnlyDrops(overview.Problems) {
 		return fmt.Errorf("%w: verdict = %q, want %q: a dropped type is no fault", errStatus, overview.Verdict, status.Well)
 	}
+	err = p.checkFailures(overview)
+	if err != nil {
+		return err
+	}
 	return p.checkAwaited(overview.Groups[i].Awaited, overview.Problems)
 }
 

@@ -21,6 +21,15 @@
 // once. The model also accepts both outcomes if a withdrawn delivery merges with another kind, or
 // if a newcomer gains a type that the withdrawn subscriber no longer has.
 //
+// The model also judges events.outbox, unless a row reader has been registered:
+//
+//  1. An event is unpublished while a subscriber that has had its type since the commit lacks its
+//     first delivery, unless that is discarded. An event that nobody waits for gets published.
+//  2. An unpublished event shows its worst failure. Only a dead letter raises retry_count to 10,
+//     and an event that waits for a running standby is none.
+//  3. The specification's queries agree with status.Look. An audit has each event that is published
+//     or deleted.
+//
 // `make test/deploys` plays 500 random histories, and shrinks one that fails to a short story. A
 // seed fixes the steps but not their timing, so a failure may need several runs to appear again:
 //

@@ -16,6 +16,8 @@ const (
 	errArchived fault = "archived too early"
 	errShow     fault = "inspect.Show is wrong"
 	errStatus   fault = "status.Look is wrong"
+	errTable    fault = "events.outbox is wrong"
+	errAudit    fault = "missing from the audit"
 	errWorker   fault = "a worker does not work"
 	errRefused  fault = "an operator's action failed"
 

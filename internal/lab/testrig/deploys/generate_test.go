@@ -33,6 +33,9 @@ func generate(seed uint64, maxDeploys int) history {
 	if g.oneIn(3) {
 		g.settings = append(g.settings, terse)
 	}
+	if seed%3 == 0 {
+		g.settings = append(g.settings, audited)
+	}
 
 	g.current = release{}
 	for range pick(g, 1, 2) {

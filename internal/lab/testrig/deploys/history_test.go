@@ -21,6 +21,7 @@ const (
 	single  setting = "single"
 	pooled  setting = "pooled"
 	relayed setting = "relay" // another group subscribes to "*"
+	audited setting = "audit" // the group has Config.Audit
 	terse   setting = "terse" // the author declares no move that works without a declaration
 )
 
@@ -71,8 +72,8 @@ const (
 	archive verb = "archive"        // admin.Archive, without a retention
 
 	settle  verb = "settle"  // wait for every delivery that is due
-	examine verb = "inspect" // settle, and check inspect.Show and status.Look
-	pass    verb = "pass"    // wait until all events are published; no later subscription gets them
+	examine verb = "inspect" // settle, and check inspect.Show, status.Look and events.outbox
+	pass    verb = "pass"    // wait until all events are published or unclaimed
 )
 
 // selection chooses among the running replicas.

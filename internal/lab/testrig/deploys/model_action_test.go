@@ -10,6 +10,7 @@ import (
 // withdrawal replaces the debt of a delivery that an operator has withdrawn.
 type withdrawal struct {
 	duty      duty // of the debt
+	first     bool // of the debt
 	discarded bool
 	callers   set[*replica] // the replicas that may have fetched the delivery, and may still book it
 }
@@ -62,6 +63,7 @@ func (m *model) queueAroundWithdrawn(s *subscriber) {
 
 // request follows a replay or resend by filter. busy says whether calls of s may be running.
 func (s *subscriber) request(e *event, busy bool) {
+	e.stranded = e.stranded || !s.runs(e.eventType)
 	switch {
 	case s.withdrawn[e] != nil, s.debts[e].duty == must && !busy:
 	case s.handled[e] && s.running && !e.unrecorded && !e.blurred:

@@ -48,6 +48,9 @@ func (m *model) takeOver(r release, queued []string) {
 	for _, t := range eventTypes {
 		losers, gainers := m.sides(r, t)
 		changed[t] = slices.Concat(losers, gainers)
+		if len(losers) > 0 {
+			m.strand(t)
+		}
 	}
 	for _, name := range r.names() {
 		s := m.subscriber(name)
@@ -73,12 +76,11 @@ func (m *model) takeOver(r release, queued []string) {
 		m.reassign(r, t)
 		m.redirectReplays(t, changed[t])
 	}
-	replacesLone := !m.named && len(m.release) == 1 && len(r) == 1
 	for _, s := range m.all() {
 		s.widenWaits()
 		removed := s.running && !r.has(s.name)
 		if removed {
-			s.goMissing(replacesLone)
+			s.goMissing()
 			s.keepPatterns(m.release[s.name])
 		}
 		s.running = r.has(s.name)
@@ -92,6 +94,7 @@ func (m *model) takeOver(r release, queued []string) {
 		s.halted = s.paused && (s.halted || !r.subscribesLike(m.release))
 	}
 	m.release = r
+	m.releaseDropped()
 	m.separateWork()
 }
 
@@ -110,14 +113,12 @@ func (s *subscriber) widenWaits() {
 	}
 }
 
-// goMissing removes s from the program. Its events can now become nobody's dead letters, and the
-// replacement of a lone subscriber inherits the failures.
-func (s *subscriber) goMissing(hasHeir bool) {
+// goMissing removes s from the program. Its events can now become nobody's dead letters.
+func (s *subscriber) goMissing() {
 	for e, d := range s.debts {
 		d.backlog = d.backlog && !s.types[e.eventType]
 		s.debts[e] = d
 	}
-	s.excuse(func(e *event) bool { return hasHeir && e.failed && s.types[e.eventType] })
 }
 
 // keepPatterns notes the types that a removed giver cannot shed, because they share a pattern with
@@ -149,6 +150,7 @@ func (m *model) rename(from, into *subscriber) {
 	into.running = from.running
 	m.merge(from, into)
 	into.aliases[from.name] = true
+	m.releaseDropped()
 	m.separateWork()
 }
 
@@ -188,6 +190,9 @@ func (m *model) merge(from, into *subscriber) {
 			into.waits[t] = into.waits[t].plus(debt{duty: may})
 		}
 		into.continueWork(t, from.continues[t])
+		if wanted && !into.types[t] {
+			m.strand(t)
+		}
 		if wanted {
 			into.waits[t] = debt{duty: must}
 		}

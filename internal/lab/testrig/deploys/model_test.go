@@ -8,9 +8,9 @@ import (
 
 // model says which subscriber of one group must handle which event. This file has its state and the
 // rules for events. model_deploy_test.go and model_move_test.go have the rules for releases, and
-// model_action_test.go has those for withdrawals and replays.
+// model_action_test.go has those for withdrawals and replays. model_table_test.go has those for
+// published_at and retry_count.
 type model struct {
-	named       bool
 	release     release  // the release that took over last
 	events      []*event // in the order of their commits
 	subscribers map[string]*subscriber
@@ -20,8 +20,8 @@ type model struct {
 
 type set[T comparable] map[T]bool
 
-func newModel(named bool) *model {
-	return &model{named: named, subscribers: map[string]*subscriber{}, closedBefore: map[string]set[*event]{}}
+func newModel() *model {
+	return &model{subscribers: map[string]*subscriber{}, closedBefore: map[string]set[*event]{}}
 }
 
 type event struct {
@@ -39,6 +39,10 @@ type event struct {
 	// unrecorded is true if a replica lost its sessions after booking the event. Outbox may then
 	// count the delivery as outstanding until it has called the handler again.
 	unrecorded bool
+
+	faulty   bool // handlers have been told to fail it
+	stranded bool // it has lacked a subscriber, or may have been queued for one that lacks its type
+	audited  bool // it was committed after the group had begun its audit
 
 	bookings   int
 	reordered  bool // a withdrawal has let later events overtake it
@@ -80,12 +84,13 @@ type debt struct {
 	// backlog is true if no deploy or withdrawal has queued the event for the subscriber. Unless a
 	// call fails, such an event never becomes a dead letter.
 	backlog bool
+	first   bool // see [subscriber.holds]
 }
 
 // plus combines the debts of two subscribers for one event.
 func (d debt) plus(other debt) debt {
 	dead := d.dead && other.duty == mustNot || other.dead && d.duty == mustNot || d.dead && other.dead
-	return debt{duty: max(d.duty, other.duty), dead: dead}
+	return debt{duty: max(d.duty, other.duty), dead: dead, first: d.first || other.first}
 }
 
 type subscriber struct {
@@ -149,8 +154,9 @@ func (m *model) commit(e *event) {
 			s.debts[e] = s.debts[e].plus(debt{duty: may})
 		}
 		if s.types[e.eventType] {
-			s.debts[e] = debt{duty: must, backlog: s.running}
+			s.debts[e] = debt{duty: must, backlog: s.running, first: true}
 		}
+		e.stranded = e.stranded || len(s.repeats) > 0 // A replay goes on with new events.
 	}
 }
 

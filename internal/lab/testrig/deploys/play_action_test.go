@@ -94,11 +94,9 @@ func (p *player) callers(s *subscriber, e *event) set[*replica] {
 
 func (p *player) isBusy(s *subscriber, e *event) bool { return len(p.callers(s, e)) > 0 }
 
-// names reports whether parts has the delivery of e to s. A part without a subscriber stands for
-// the whole unnamed group.
+// names reports whether parts has the delivery of e to s.
 func (p *player) names(parts []admin.Part, s *subscriber, e *event) bool {
-	return slices.Contains(parts, admin.Part{Event: e.id, Subscriber: p.stored(s.name)}) ||
-		!p.model.named && slices.Contains(parts, admin.Part{Event: e.id})
+	return slices.Contains(parts, admin.Part{Event: e.id, Subscriber: p.stored(s.name)})
 }
 
 // stop withdraws the matches of f, except those of the relay. It returns what it has selected.
@@ -192,7 +190,7 @@ func (p *player) judgeWithdrawal(e *event, only string, taken, dead []admin.Part
 		case isNamed && d.dead && !e.retried:
 			return fmt.Errorf("%w: %s was an ordinary dead letter of %s", errTaken, e, s.name)
 		case isNamed && d.duty != mustNot, d.duty == must && (!d.dead || e.retried) && p.names(taken, s, e):
-			s.withdrawn[e] = &withdrawal{duty: d.duty, callers: p.callers(s, e)}
+			s.withdrawn[e] = &withdrawal{duty: d.duty, first: s.holds(e), callers: p.callers(s, e)}
 			delete(s.debts, e)
 			p.tally.withdrawn.Add(1)
 		case d.duty == must && !p.names(dead, s, e) && !slices.Contains(dead, admin.Part{Event: e.id}):
@@ -309,7 +307,7 @@ func (p *player) restore(byID bool) error {
 				err = errors.Join(err, p.restoreByID(e, s.name, w))
 			}
 			delete(s.withdrawn, e)
-			s.debts[e] = debt{duty: w.duty}
+			s.debts[e] = debt{duty: w.duty, first: w.first && !w.discarded}
 			e.retried = e.retried || e.failed // A late failure can use up the retry's only attempt.
 			e.resent = e.resent || w.discarded
 			isOpen = isOpen || !s.registered || w.discarded && !s.runs(e.eventType)
@@ -435,6 +433,7 @@ func (p *player) relapse(rejects bool) {
 			continue
 		}
 		e.defect = defect{rejects: rejects, fails: !rejects}
+		e.faulty = true
 		e.rejected = e.rejected || rejects
 		e.retried = e.retried && !rejects
 		p.script.defects.put(e.id, e.defect)

@@ -13,6 +13,7 @@ func (p *player) insert(s step) (pgx.Tx, *event, error) {
 	e := &event{eventType: eventType(s.arg(0)), aggregate: s.arg(1), rejected: s.verb == reject}
 	e.defect = defect{rejects: e.rejected}
 	if s.verb == fail || s.verb == delay {
+		e.faulty = true
 		e.defect = defect{fails: true, only: s.arg(2), delays: s.verb == delay}
 	}
 	tx, err := p.db.Pool.BeginTx(p.ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
@@ -30,7 +31,9 @@ func (p *player) insert(s step) (pgx.Tx, *event, error) {
 
 func (p *player) commit(tx pgx.Tx, e *event) error {
 	p.events[e.id] = e
+	e.audited = len(p.replicas) > 0
 	p.model.commit(e)
+	p.noteUnclaimed()
 	if p.config.Pooled {
 		p.model.overtakeReplays(e)
 	}
@@ -110,22 +113,28 @@ func (p *player) noteClosedEvents() error {
 	return err
 }
 
-// pass waits until the working release has handled or skipped every event. In a named group,
+// pass waits until every event is published, or has become a dead letter for lack of a subscriber.
 // published_at does not wait for a subscriber that skips the event, so pass also reads the marks.
 func (p *player) pass() error {
 	if !p.canDeliver() {
 		return nil
 	}
-	for _, e := range p.model.events {
-		e.passed = true
-	}
-	return p.eventually(func() error {
-		ids, err := p.eventIDs(`published_at IS NULL OR EXISTS (SELECT FROM events.outbox_subscriber s
-			WHERE s.group_name <> '' AND s.missing_since IS NULL AND s.since <= published_at
+	err := p.eventually(func() error {
+		ids, err := p.eventIDs(`published_at IS NULL AND id NOT IN (SELECT outbox_id FROM events.outbox_owed WHERE subscriber = '')
+			OR EXISTS (SELECT FROM events.outbox_subscriber s
+			WHERE s.missing_since IS NULL AND s.since <= published_at
 			AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, id)))`)
 		if len(ids) > 0 {
 			return fmt.Errorf("%w: the workers have not processed the events %v, want none left", errLost, ids)
 		}
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	published, err := p.eventIDs("published_at IS NOT NULL")
+	for _, id := range published {
+		p.events[id].passed = true
+	}
+	return err
 }

@@ -124,7 +124,7 @@ func (p *player) judgeDeletions() error {
 	err = p.judgeBookings(nil)
 	for _, e := range slices.Clone(p.model.events) {
 		if err == nil && !slices.Contains(kept, e.id) {
-			err = p.model.archive(e)
+			err = errors.Join(p.model.archive(e), p.checkAudit([]int64{e.id}))
 		}
 	}
 	return err

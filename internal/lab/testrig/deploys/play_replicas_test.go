@@ -57,6 +57,7 @@ func (p *player) join(r *replica) error {
 // followTakeover waits until a replica works, and tells the model if its release is another one.
 // The replicas race for the lock, so a history does not decide which standby wins.
 func (p *player) followTakeover() error {
+	p.noteUnclaimed()
 	replicas := p.in(alive)
 	if len(replicas) == 0 {
 		return p.judgeBookings(nil)
@@ -84,6 +85,7 @@ func (p *player) followTakeover() error {
 		return err
 	}
 	p.model.takeOver(next, queued)
+	p.noteUnclaimed()
 	for _, r := range replicas {
 		err = p.author.check(r.release, r.declarations)
 		if err != nil {

@@ -51,9 +51,9 @@ const allEvents = math.MaxInt
 func (s *stage) play(t *testing.T, h history, shows int) error {
 	p := &player{
 		ctx:     t.Context(),
-		db:      s.server.New(t, createBookings),
-		config:  outbox.Config{Single: h.is(single), Pooled: h.is(pooled), Log: zerolog.New(io.Discard)},
-		model:   newModel(h.is(named)),
+		db:      s.server.New(t, h.tables()),
+		config:  outbox.Config{Single: h.is(single), Pooled: h.is(pooled), Audit: h.is(audited), Log: zerolog.New(io.Discard)},
+		model:   newModel(),
 		tally:   &s.tally,
 		shows:   shows,
 		sampler: rand.New(rand.NewPCG(uint64(len(h.steps)), 0)),
@@ -100,6 +100,10 @@ func (p *player) finish() error {
 			return err
 		}
 	}
+	err = p.eventually(p.checkRest)
+	if err != nil {
+		return fmt.Errorf("at the end (with %s): %w", p.model.release, err)
+	}
 	err = p.doAll("stop all")
 	if err != nil {
 		return err
@@ -117,7 +121,16 @@ func (p *player) doAll(steps ...string) error {
 	return nil
 }
 
+// do plays a step, and checks the table that it leaves.
 func (p *player) do(s step) error {
+	err := p.perform(s)
+	if err != nil {
+		return err
+	}
+	return p.checkTable()
+}
+
+func (p *player) perform(s step) error {
 	p.config.Log.Info().Stringer("step", s).Send()
 	switch s.verb {
 	case start:

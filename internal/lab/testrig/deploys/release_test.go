@@ -100,6 +100,10 @@ func (r release) names() []string { return slices.Sorted(maps.Keys(r)) }
 
 func (r release) has(name string) bool { return len(r[name].patterns) > 0 }
 
+func (r release) wants(t eventType) bool {
+	return slices.ContainsFunc(r.names(), func(name string) bool { return r[name].wants(t) })
+}
+
 func (r release) equal(other release) bool { return r.String() == other.String() }
 
 // subscribesLike reports whether two releases differ at most in their former names and givers.

@@ -155,7 +155,7 @@ var lateSuccessEndings = []string{
 	"rename a b", "rename a c", "rename b a", "start a=Order* c=Refund", "start a=Order*; settle; stop all; start a=Order*,Refund",
 }
 
-// loneMove moves a dead letter between lone subscribers, which keep failures in the event's row.
+// loneMove moves a dead letter between the only subscribers of two releases.
 // The giver stays registered, because of its pattern. No way back may revive the dead letter.
 const loneMove = `unnamed; start a=Order*; reject OrderA x; inspect; repair; stop all;
 	start b=OrderA<a; reject OrderA y; inspect; repair; stop all;`
@@ -189,6 +189,15 @@ var additions = map[string]struct{ group, old, new string }{
 	"a subscriber beside several":    {"unnamed", "all=* mail=OrderA", "all=* mail=OrderA ledger=Refund"},
 }
 
+// tableStories are about published_at and the retry columns. They need no relay, which would want
+// every type.
+var tableStories = map[string]string{
+	"the worst failure shows":      "named audit; start a=Refund b=Refund; fail Refund x a; reject Refund y; inspect; archive; retry; inspect",
+	"a stopped group holds":        "named relay; start a=Refund; stop all; publish Refund x; archive; start a=Refund; inspect",
+	"a standby's type is not dead": "named; start a=Refund; start a=OrderA,Refund; publish OrderA x; publish Other y; inspect; stop old; inspect",
+	"a discard is audited":         "named audit; start a=Refund; fail Refund x; withdraw Refund; inspect; discard; archive; inspect",
+}
+
 // teller returns a function that plays a story as a subtest.
 func (s *stage) teller(t *testing.T) func(name, story string) {
 	return func(name, story string) {
@@ -217,6 +226,9 @@ func TestStories(t *testing.T) {
 	for name, steps := range stories {
 		tell(name+", named", "named relay;"+steps)
 		tell(name+", unnamed", "unnamed relay terse;"+steps)
+	}
+	for name, story := range tableStories {
+		tell(name, story)
 	}
 	for _, ending := range lateSuccessEndings {
 		tell("after a late success, "+ending, lateSuccess+ending)

@@ -1,0 +1,160 @@
+-- THE RETRY COLUMNS OF events.outbox
+--
+-- An event with an owed row gets no published_at. Until then, its retry columns mirror the worst of
+-- its failures, so that plain queries of the table are true. No worker reads the mirror.
+--
+-- A subscriber whose `since` is infinity is a row reader: published_at and the retry columns are
+-- its only progress. That is the service's own poller (16_adoption.sql), or a subscriber that a
+-- worker of schema 28 runs without a group. The columns belong to the row readers while there is
+-- one, and before the first subscriber. Otherwise they are the mirror (rule:mirror).
+--
+-- Whoever changes a failure locks its event first, because the mirror is written last.
+
+-- Brings the mirror up to date for a range of ids. Only a dead letter raises retry_count to 10.
+CREATE FUNCTION events.outbox_mirror(first_id BIGINT, last_id BIGINT) RETURNS VOID
+LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    UPDATE events.outbox e
+    SET retry_count = m.retry_count, last_error = m.last_error, next_retry_at = m.next_retry_at
+    FROM (SELECT o.ctid AS place, GREATEST(o.retry_count, worst.retry_count) AS retry_count,
+                 COALESCE(worst.last_error, o.last_error) AS last_error, worst.next_retry_at
+          FROM events.outbox o
+          LEFT JOIN LATERAL (
+              SELECT CASE WHEN isfinite(w.next_retry_at) THEN LEAST(w.retry_count, 9)
+                          ELSE GREATEST(w.retry_count, 10) END AS retry_count,
+                     w.last_error, w.next_retry_at
+              FROM events.outbox_owed w
+              WHERE w.outbox_id = o.id
+                AND (w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at))
+              ORDER BY isfinite(w.next_retry_at), w.retry_count DESC, w.next_retry_at, w.subscriber
+              LIMIT 1) worst ON true
+          WHERE o.published_at IS NULL AND o.id BETWEEN first_id AND last_id OFFSET 0) m
+    WHERE e.ctid = m.place AND (e.retry_count, e.last_error, e.next_retry_at)
+        IS DISTINCT FROM (m.retry_count, m.last_error, m.next_retry_at);
+END
+$$;
+
+-- The owed rows are read after the lock, so that the later of two writers sees both changes.
+CREATE FUNCTION events.outbox_follow_failure() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_bitmapscan = off SET enable_seqscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    event_id BIGINT;
+BEGIN
+    IF TG_RELID = to_regclass('events.outbox_owed') THEN
+        SELECT e.id INTO event_id FROM events.outbox e
+        WHERE e.id = COALESCE(NEW.outbox_id, OLD.outbox_id)
+          AND COALESCE(e.published_at, 'infinity') = 'infinity'
+          AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s)
+        FOR NO KEY UPDATE OF e;
+        IF FOUND THEN
+            PERFORM events.outbox_mirror(event_id, event_id);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_follow_failure() FROM PUBLIC;
+
+-- The conditions spare replays, and the cascades of a DELETE. An event without a subscriber may
+-- only wait for a standby, so its dead letter shows later: see the query MirrorUnclaimed.
+CREATE TRIGGER outbox_follow_failure
+AFTER INSERT ON events.outbox_owed
+FOR EACH ROW
+WHEN ((NEW.retry_count > 0 OR NEW.last_error IS NOT NULL OR NEW.next_retry_at = 'infinity')
+      AND NEW.subscriber <> '' AND NOT NEW.onward)
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE TRIGGER outbox_follow_changed_failure
+AFTER UPDATE OF retry_count, last_error, next_retry_at ON events.outbox_owed
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE TRIGGER outbox_follow_ended_failure
+AFTER DELETE ON events.outbox_owed
+FOR EACH ROW
+WHEN ((OLD.retry_count > 0 OR OLD.last_error IS NOT NULL OR OLD.next_retry_at = 'infinity')
+      AND pg_trigger_depth() = 0)
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+-- Hands the columns over when the first row reader comes, or the last one goes. A dead letter that
+-- a row reader leaves behind becomes an owed row of 'own-poller', and so stays dead. Only those of
+-- a forgotten subscriber go with it.
+CREATE FUNCTION events.outbox_hand_over_columns() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    mirrored BOOLEAN;
+    mirrors BOOLEAN;
+BEGIN
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_subscriber') THEN
+        RETURN COALESCE(NEW, OLD);
+    END IF;
+    IF TG_OP = 'INSERT' AND EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.name = NEW.name)
+    THEN
+        RETURN NEW; -- it is a conflict, and changes nothing
+    END IF;
+    IF TG_OP = 'DELETE' AND OLD.name = 'own-poller' AND OLD.types IS NULL THEN
+        UPDATE events.outbox SET next_retry_at = 'infinity'
+        WHERE published_at IS NULL AND retry_count >= 10
+          AND next_retry_at IS DISTINCT FROM 'infinity';
+        UPDATE events.outbox_meta SET adopted_up_to = (SELECT max(e.id) FROM events.outbox e)
+        WHERE singleton;
+    END IF;
+    SELECT (max(s.since) < 'infinity') IS TRUE,
+           (GREATEST(max(s.since) FILTER (WHERE s.name IS DISTINCT FROM OLD.name), NEW.since)
+            < 'infinity') IS TRUE
+    INTO mirrored, mirrors FROM events.outbox_subscriber s;
+    IF mirrored = mirrors THEN
+        RETURN COALESCE(NEW, OLD);
+    END IF;
+
+    LOCK TABLE events.outbox_owed IN SHARE MODE; -- no failure is written under the former rule
+    IF mirrored THEN
+        DELETE FROM events.outbox_group g WHERE g.name = '' AND NEW.types IS NOT NULL;
+        WITH adopted AS (DELETE FROM events.outbox_owed w WHERE w.subscriber = 'own-poller'
+                         RETURNING w.outbox_id)
+        UPDATE events.outbox e SET next_retry_at = NULL
+        WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
+          AND e.id NOT IN (SELECT a.outbox_id FROM adopted a);
+        RETURN COALESCE(NEW, OLD);
+    END IF;
+    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
+                                    retry_count, last_error, next_retry_at)
+    SELECT e.id,
+           CASE WHEN e.last_error LIKE 'no subscriber for event %' THEN '' ELSE 'own-poller' END,
+           e.aggregate_type, e.aggregate_id, false, COALESCE(e.retry_count, 0), e.last_error,
+           'infinity'
+    FROM events.outbox e
+    WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity'
+      AND CASE TG_OP
+          WHEN 'DELETE' THEN e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m)
+              OR EXISTS (SELECT FROM events.outbox_subscriber s WHERE e.id <@ s.withheld)
+          ELSE NOT EXISTS (
+              SELECT FROM events.outbox_owed w
+              WHERE w.outbox_id = e.id AND w.subscriber NOT IN (
+                  SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')
+              OFFSET 0) END
+    ON CONFLICT DO NOTHING;
+    PERFORM events.outbox_mirror(min(f.id), max(f.id))
+    FROM (SELECT w.outbox_id FROM events.outbox_owed w
+          UNION ALL
+          SELECT e.id FROM events.outbox e
+          WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL) f (id)
+    HAVING count(*) > 0;
+    RETURN COALESCE(NEW, OLD);
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_hand_over_columns() FROM PUBLIC;
+
+CREATE TRIGGER outbox_hand_over_columns
+BEFORE INSERT OR UPDATE OF since OR DELETE ON events.outbox_subscriber
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_hand_over_columns();
