@@ -1331,17 +1331,35 @@ WHERE s.group_name = '' AND s.since < 'infinity' AND s.missing_since IS NULL AND
     WHERE e.published_at >= s.since AND e.event_type LIKE ANY (s.patterns)
       AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1);
 
+-- Other sessions lock these tables in any order, so each try gets all locks or releases them.
 -- +goose StatementBegin
 DO $$
 DECLARE
     mover TEXT := pg_get_functiondef('events.outbox_move_due'::regproc);
+    last_try BOOLEAN;
 BEGIN
-    LOCK TABLE events.outbox, events.outbox_scheduled IN ACCESS EXCLUSIVE MODE;
+    FOR try IN 1..30 LOOP
+        BEGIN
+            last_try := true; -- a long transaction must not make publishers wait many times
+            SET LOCAL lock_timeout = '600ms';
+            LOCK TABLE events.outbox IN ACCESS EXCLUSIVE MODE;
+            last_try := try = 30;
+            SET LOCAL lock_timeout = '40ms';
+            LOCK TABLE events.outbox_scheduled, events.outbox_owed, events.outbox_subscriber
+                IN ACCESS EXCLUSIVE MODE;
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            IF last_try THEN
+                RAISE;
+            END IF;
+            PERFORM pg_sleep(0.1);
+        END;
+    END LOOP;
+    SET LOCAL lock_timeout = '300ms';
     mover := regexp_replace(mover, 'IF moved > 0 THEN[^;]*;[^;]*;[^;]*;', '');
     EXECUTE regexp_replace(mover, 'CASE WHEN SQLSTATE[^;]*END,', 'left(SQLERRM, 1000),');
 
     -- The mirror ends, and adopted dead letters are stored in their rows again.
-    LOCK TABLE events.outbox_owed, events.outbox_subscriber IN ACCESS EXCLUSIVE MODE;
     DROP FUNCTION events.outbox_follow_failure, events.outbox_hand_over_columns,
         events.outbox_mirror CASCADE;
     DELETE FROM events.outbox_group WHERE name = '';

@@ -205,6 +205,32 @@ func TestGroupsMigrateBesideOtherSessions(t *testing.T) {
 	}
 }
 
+// A worker holds one table, and needs events.outbox while the rollback waits for the first.
+func TestDownOf29BesideAWorker(t *testing.T) {
+	tier.In(t, tier.Slow)
+	t.Parallel()
+	for _, first := range []string{"events.outbox_owed", "events.outbox_subscriber", "events.outbox_scheduled"} {
+		db := pgtest.Database(t)
+		down(t, db, 29)
+		worker := db.Connect(t)
+		if _, err := worker.Exec(t.Context(), "BEGIN; LOCK "+first+" IN ACCESS SHARE MODE"); err != nil {
+			t.Fatal(err)
+		}
+		target := config(t, db)
+		ended := make(chan error, 1)
+		go func() {
+			_, err := migrations.Down(t.Context(), target)
+			ended <- err
+		}()
+		_, err := worker.Exec(t.Context(), `SET LOCAL statement_timeout = '1min'; DO $$ BEGIN
+			WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.005); END LOOP;
+			END $$; LOCK events.outbox IN ACCESS SHARE MODE; COMMIT`)
+		if err := errors.Join(err, <-ended); err != nil {
+			t.Errorf("with %s first: %v", first, err)
+		}
+	}
+}
+
 func TestAggregateIDWithBackslashEscapes(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
