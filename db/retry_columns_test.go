@@ -310,9 +310,6 @@ func TestReplayDoesNotCallTheMirror(t *testing.T) {
 	tx := begin(t, exampleDatabase(t), "SET LOCAL track_functions = 'pl'", "UPDATE events.outbox SET "+isPublished,
 		hasMarked(mail, earlierEvent), hasMarked(mail, theEvent), hasMarked(mail, laterEvent))
 	q := eventsdb.New(tx)
-	calls := func() int {
-		return value[int](t, tx, "SELECT COALESCE(sum(calls), 0) FROM pg_stat_xact_user_functions WHERE funcname = 'outbox_follow_failure'")
-	}
 	expect.NoError(t, q.ReplayFrom(t.Context(), eventsdb.ReplayFromParams{
 		Subscriber: mail, AggregateTypes: []string{"order"}, FromIds: []int64{earlierEvent},
 		AggregateIds: []uuid.UUID{value[uuid.UUID](t, tx, "SELECT aggregate_id FROM events.outbox WHERE id = $1", theEvent)},
@@ -322,10 +319,74 @@ func TestReplayDoesNotCallTheMirror(t *testing.T) {
 	wantProgress(t, tx, mail, theEvent, "marked, resend")
 	must(q.Settle(t.Context(), outcome(t, tx, mail, 0, succeeded)))(t)
 	wantProgress(t, tx, mail, theEvent, "marked")
-	expect.Equal(t, "calls of the trigger function for a replay", calls(), 0)
+	expect.Equal(t, "calls of the mirror for a replay", callsOf(t, tx, "outbox_mirror"), 0)
 
 	exec(t, tx, owes(mail, otherOrder, retry))
-	expect.Equal(t, "calls of the trigger function for a failure", calls(), 1)
+	expect.Equal(t, "calls of the mirror for a failure", callsOf(t, tx, "outbox_mirror"), 1)
+}
+
+// An update of the mirror for each event would triple the time of a batch.
+func TestSettleMirrorsABatchAtOnce(t *testing.T) {
+	t.Parallel()
+	tx := begin(t, exampleDatabase(t), "SET LOCAL track_functions = 'pl'", register)
+	ids := []int64{earlierEvent, theEvent, laterEvent}
+	for i, step := range []struct {
+		fetched int32
+		result  int64
+		want    string
+	}{
+		{noOwedRow, failed, "retry 1 (new)"},
+		{1, failed, "retry 2 (new)"},
+		{2, succeeded, "clear 2 (new)"},
+	} {
+		p := outcome(t, tx, mail, step.fetched, step.result)
+		p.OwedIds = ids
+		p.Subscribers = slices.Repeat(p.Subscribers, len(ids))
+		p.OldCounts = slices.Repeat(p.OldCounts, len(ids))
+		p.NewCounts = slices.Repeat(p.NewCounts, len(ids))
+		p.DelaysUs = slices.Repeat(p.DelaysUs, len(ids))
+		p.Errors = slices.Repeat(p.Errors, len(ids))
+		must(eventsdb.New(tx).Settle(t.Context(), p))(t)
+		for _, id := range ids {
+			wantColumns(t, tx, id, step.want)
+		}
+		expect.Equal(t, "calls of the mirror", callsOf(t, tx, "outbox_mirror"), i+1)
+	}
+}
+
+// One subscriber's new failure equals another one's, so the statement adds no new value.
+func TestMirrorFollowsAnUpdateOfSeveralSubscribers(t *testing.T) {
+	t.Parallel()
+	const later = retry + ", next_retry_at = '2999-01-01'"
+	tx := begin(t, exampleDatabase(t), subscribes(crm), owes(mail, theEvent, deadLetter), owes(crm, theEvent, later))
+	exec(t, tx, "UPDATE events.outbox_owed SET "+later)
+	wantColumns(t, tx, theEvent, "retry 10 (old)")
+}
+
+// Once all failures have ended, the statistics show pages without rows. All indexes then look
+// equally cheap, but only the primary keys spare the mirror a scan for each event.
+func TestMirrorUsesPrimaryKeys(t *testing.T) {
+	t.Parallel()
+	const (
+		publish = "SELECT events.publish('order', i, 'Placed', '{}') FROM generate_series(1, 50) i"
+		fail    = `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count)
+			SELECT id, 'g/s', aggregate_type, aggregate_id, false, 1 FROM events.outbox`
+	)
+	conn := pgtest.Database(t).Connect(t)
+	exec(t, conn, "INSERT INTO events.outbox_subscriber (name, group_name, since) VALUES ('g/s', 'g', '-infinity')",
+		"BEGIN", publish, fail, "ROLLBACK", "ANALYZE events.outbox, events.outbox_owed", publish, "BEGIN")
+	const otherScans = `SELECT sum(pg_stat_get_xact_numscans(indexrelid)) FROM pg_index
+		WHERE indrelid IN ('events.outbox'::regclass, 'events.outbox_owed'::regclass) AND NOT indisprimary`
+	before := value[int](t, conn, otherScans)
+	exec(t, conn, fail, "UPDATE events.outbox_owed SET retry_count = 2", "DELETE FROM events.outbox_owed")
+	expect.Equal(t, "scans of other indexes", value[int](t, conn, otherScans)-before, 0)
+	wantColumns(t, conn, 100, "clear 2")
+}
+
+// callsOf counts the transaction's calls of a function, which track_functions must include.
+func callsOf(t *testing.T, tx pgx.Tx, function string) int {
+	t.Helper()
+	return value[int](t, tx, "SELECT COALESCE(sum(calls), 0) FROM pg_stat_xact_user_functions WHERE funcname = $1", function)
 }
 
 var lockTheEvent = fmt.Sprintf("SELECT FROM events.outbox WHERE id = %d FOR NO KEY UPDATE", theEvent)

@@ -279,51 +279,55 @@ BEGIN
                               ORDER BY w.outbox_id FOR UPDATE)
                       FROM unnest(owed_ids, subscribers) o (id, name));
 
-        FOR r IN
-            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
-                             ELSE now() + o.delay_us * interval '1 microsecond' END AS due
-            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
-                 o (id, name, place, old_count, new_count, delay_us, error)
-            WHERE o.delay_us <> -2 OR o.place IS NOT NULL
-        LOOP
-            IF r.delay_us = -2 THEN
-                DELETE FROM events.outbox_owed w
-                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
-                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
-                      SELECT FROM events.outbox_receipt c
-                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));
-                CONTINUE;
-            END IF;
-            UPDATE events.outbox_owed w
-            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
-            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
-              AND w.retry_count = r.old_count;
-            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+        IF cardinality(array_remove(owed, NULL)) > 0 THEN
+            DELETE FROM events.outbox_owed w
+            USING unnest(owed, old_counts, delays_us) o (place, old_count, delay_us)
+            WHERE w.ctid = o.place AND o.delay_us = -2
+              AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND (o.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                  SELECT FROM events.outbox_receipt c
+                  WHERE c.outbox_id = w.outbox_id AND c.subscriber = w.subscriber OFFSET 0));
+        END IF;
+
+        IF -2 <> ANY (delays_us) THEN
+            RETURN QUERY
+            WITH failure AS MATERIALIZED (
+                SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
+                                 ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+                FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                     o (id, name, place, old_count, new_count, delay_us, error)
+                WHERE o.delay_us <> -2
+            ),
+            repeated AS (
+                UPDATE events.outbox_owed w
+                SET retry_count = f.new_count, last_error = f.error, next_retry_at = f.due
+                FROM failure f
+                WHERE w.ctid = f.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                  AND w.retry_count = f.old_count
+                RETURNING w.outbox_id, w.subscriber, w.next_retry_at
+            ),
+            added AS ( -- the first failure, or a failover has lost the owed row
                 INSERT INTO events.outbox_owed
                     (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
                      retry_count, last_error, next_retry_at)
-                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false,
-                       r.new_count, r.error, r.due
-                FROM (SELECT * FROM events.outbox i
-                      WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
-                WHERE CASE r.name
+                SELECT e.id, f.name, e.aggregate_type, e.aggregate_id, false,
+                       f.new_count, f.error, f.due
+                FROM failure f, LATERAL (SELECT * FROM events.outbox i
+                                         WHERE i.id = ANY (ARRAY[f.id]) ORDER BY i.id OFFSET 0) e
+                WHERE f.place IS NULL AND CASE f.name
                     WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
                         SELECT FROM events.outbox_subscriber s
                         WHERE e.event_type LIKE ANY (s.patterns)
                           AND (s.group_name <> '' OR s.missing_since IS NULL))
-                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0
+                    ELSE COALESCE((SELECT get_bit(m.bits, (f.id & 1023)::int) = 0
                                    FROM events.outbox_mark m
-                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                                   WHERE m.subscriber = f.name AND m.block = f.id >> 10), true)
                          AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
-                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
-            END IF;
-            IF FOUND THEN
-                event_id := r.id;
-                subscriber_name := r.name;
-                due_at := r.due;
-                RETURN NEXT;
-            END IF;
-        END LOOP;
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING
+                RETURNING outbox_id, subscriber, next_retry_at
+            )
+            SELECT * FROM repeated UNION ALL SELECT * FROM added;
+        END IF;
 
         FOR r IN
             SELECT o.name, array_agg(o.id) AS ids, (

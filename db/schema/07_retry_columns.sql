@@ -1,7 +1,7 @@
 -- THE RETRY COLUMNS OF events.outbox
 --
 -- An event with an owed row gets no published_at. Until then, its retry columns mirror the worst of
--- its failures, so that plain queries of the table are true. No worker reads the mirror.
+-- its failures, so that plain queries of the table are true. No delivery depends on the mirror.
 --
 -- A subscriber whose `since` is infinity is a row reader: published_at and the retry columns are
 -- its only progress. That is the service's own poller (16_adoption.sql), or a subscriber that a
@@ -10,77 +10,92 @@
 --
 -- Whoever changes a failure locks its event first, because the mirror is written last.
 
--- Brings the mirror up to date for a range of ids. Only a dead letter raises retry_count to 10.
-CREATE FUNCTION events.outbox_mirror(first_id BIGINT, last_id BIGINT) RETURNS VOID
+-- Brings the mirror up to date for some events. Only a dead letter raises retry_count to 10.
+CREATE FUNCTION events.outbox_mirror(ids BIGINT[]) RETURNS VOID
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
-SET plan_cache_mode = force_generic_plan
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     UPDATE events.outbox e
     SET retry_count = m.retry_count, last_error = m.last_error, next_retry_at = m.next_retry_at
     FROM (SELECT o.ctid AS place, GREATEST(o.retry_count, worst.retry_count) AS retry_count,
                  COALESCE(worst.last_error, o.last_error) AS last_error, worst.next_retry_at
-          FROM events.outbox o
+          FROM (SELECT i.ctid, i.* FROM events.outbox i
+                WHERE i.id = ANY (ids) ORDER BY i.id OFFSET 0) o
           LEFT JOIN LATERAL (
               SELECT CASE WHEN isfinite(w.next_retry_at) THEN LEAST(w.retry_count, 9)
                           ELSE GREATEST(w.retry_count, 10) END AS retry_count,
                      w.last_error, w.next_retry_at
-              FROM events.outbox_owed w
-              WHERE w.outbox_id = o.id
-                AND (w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at))
+              FROM (SELECT * FROM events.outbox_owed x
+                    WHERE x.outbox_id = ANY (ARRAY[o.id]) ORDER BY x.outbox_id OFFSET 0) w
+              WHERE w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at)
               ORDER BY isfinite(w.next_retry_at), w.retry_count DESC, w.next_retry_at, w.subscriber
               LIMIT 1) worst ON true
-          WHERE o.published_at IS NULL AND o.id BETWEEN first_id AND last_id OFFSET 0) m
+          WHERE o.published_at IS NULL OFFSET 0) m
     WHERE e.ctid = m.place AND (e.retry_count, e.last_error, e.next_retry_at)
         IS DISTINCT FROM (m.retry_count, m.last_error, m.next_retry_at);
 END
 $$;
 
--- The owed rows are read after the lock, so that the later of two writers sees both changes.
+-- Mirrors the events whose failures a statement has changed. One update for all of them takes a
+-- third of the time of one for each, and a replay's rows cause none. The owed rows are read after
+-- the lock, so that the later of two writers sees both changes.
+--
+-- An event without a subscriber may only wait for a standby. So its dead letter shows only after an
+-- UPDATE, which need not change it: see the query MirrorUnclaimed.
 CREATE FUNCTION events.outbox_follow_failure() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
-SET enable_bitmapscan = off SET enable_seqscan = off SET jit = off
-SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    event_id BIGINT;
+    ids BIGINT[];
 BEGIN
-    IF TG_RELID = to_regclass('events.outbox_owed') THEN
-        SELECT e.id INTO event_id FROM events.outbox e
-        WHERE e.id = COALESCE(NEW.outbox_id, OLD.outbox_id)
-          AND COALESCE(e.published_at, 'infinity') = 'infinity'
-          AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s)
-        FOR NO KEY UPDATE OF e;
-        IF FOUND THEN
-            PERFORM events.outbox_mirror(event_id, event_id);
-        END IF;
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_owed') THEN
+        RETURN NULL;
+    ELSIF TG_OP = 'UPDATE' THEN
+        ids := ARRAY(SELECT c.outbox_id FROM (
+            SELECT outbox_id, retry_count, last_error, next_retry_at FROM changed
+            EXCEPT ALL
+            SELECT outbox_id, retry_count, last_error, next_retry_at FROM former
+            WHERE subscriber <> '') c);
+    ELSE
+        ids := ARRAY(
+            SELECT c.outbox_id FROM changed c
+            WHERE (c.retry_count > 0 OR c.last_error IS NOT NULL OR c.next_retry_at = 'infinity')
+              AND (TG_OP = 'DELETE' OR c.subscriber <> '' AND NOT c.onward));
+    END IF;
+    IF cardinality(ids) > 0 THEN
+        PERFORM events.outbox_mirror(ARRAY(
+            SELECT e.id FROM events.outbox e
+            WHERE e.id = ANY (ids) AND COALESCE(e.published_at, 'infinity') = 'infinity'
+            ORDER BY e.id FOR NO KEY UPDATE))
+        WHERE (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s);
     END IF;
     RETURN NULL;
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_follow_failure() FROM PUBLIC;
 
--- The conditions spare replays, and the cascades of a DELETE. An event without a subscriber may
--- only wait for a standby, so its dead letter shows later: see the query MirrorUnclaimed.
 CREATE TRIGGER outbox_follow_failure
 AFTER INSERT ON events.outbox_owed
-FOR EACH ROW
-WHEN ((NEW.retry_count > 0 OR NEW.last_error IS NOT NULL OR NEW.next_retry_at = 'infinity')
-      AND NEW.subscriber <> '' AND NOT NEW.onward)
+REFERENCING NEW TABLE AS changed
+FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_follow_failure();
 
 CREATE TRIGGER outbox_follow_changed_failure
-AFTER UPDATE OF retry_count, last_error, next_retry_at ON events.outbox_owed
-FOR EACH ROW
+AFTER UPDATE ON events.outbox_owed
+REFERENCING OLD TABLE AS former NEW TABLE AS changed
+FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_follow_failure();
 
 CREATE TRIGGER outbox_follow_ended_failure
 AFTER DELETE ON events.outbox_owed
-FOR EACH ROW
-WHEN ((OLD.retry_count > 0 OR OLD.last_error IS NOT NULL OR OLD.next_retry_at = 'infinity')
-      AND pg_trigger_depth() = 0)
+REFERENCING OLD TABLE AS changed
+FOR EACH STATEMENT
+WHEN (pg_trigger_depth() = 0) -- not for the cascade of a deleted event
 EXECUTE FUNCTION events.outbox_follow_failure();
 
 -- Hands the columns over when the first row reader comes, or the last one goes. A dead letter that
@@ -143,12 +158,11 @@ BEGIN
                   SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')
               OFFSET 0) END
     ON CONFLICT DO NOTHING;
-    PERFORM events.outbox_mirror(min(f.id), max(f.id))
-    FROM (SELECT w.outbox_id FROM events.outbox_owed w
-          UNION ALL
-          SELECT e.id FROM events.outbox e
-          WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL) f (id)
-    HAVING count(*) > 0;
+    PERFORM events.outbox_mirror(ARRAY(
+        SELECT w.outbox_id FROM events.outbox_owed w
+        UNION ALL
+        SELECT e.id FROM events.outbox e
+        WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL));
     RETURN COALESCE(NEW, OLD);
 END
 $$;

@@ -1282,51 +1282,55 @@ BEGIN
                               ORDER BY w.outbox_id FOR UPDATE)
                       FROM unnest(owed_ids, subscribers) o (id, name));
 
-        FOR r IN
-            SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
-                             ELSE now() + o.delay_us * interval '1 microsecond' END AS due
-            FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
-                 o (id, name, place, old_count, new_count, delay_us, error)
-            WHERE o.delay_us <> -2 OR o.place IS NOT NULL
-        LOOP
-            IF r.delay_us = -2 THEN
-                DELETE FROM events.outbox_owed w
-                WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
-                  AND (r.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
-                      SELECT FROM events.outbox_receipt c
-                      WHERE c.outbox_id = r.id AND c.subscriber = r.name));
-                CONTINUE;
-            END IF;
-            UPDATE events.outbox_owed w
-            SET retry_count = r.new_count, last_error = r.error, next_retry_at = r.due
-            WHERE w.ctid = r.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
-              AND w.retry_count = r.old_count;
-            IF NOT FOUND THEN -- the first failure, or a failover has lost the owed row
+        IF cardinality(array_remove(owed, NULL)) > 0 THEN
+            DELETE FROM events.outbox_owed w
+            USING unnest(owed, old_counts, delays_us) o (place, old_count, delay_us)
+            WHERE w.ctid = o.place AND o.delay_us = -2
+              AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+              AND (o.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                  SELECT FROM events.outbox_receipt c
+                  WHERE c.outbox_id = w.outbox_id AND c.subscriber = w.subscriber OFFSET 0));
+        END IF;
+
+        IF -2 <> ANY (delays_us) THEN
+            RETURN QUERY
+            WITH failure AS MATERIALIZED (
+                SELECT o.*, CASE WHEN o.delay_us < 0 THEN 'infinity'
+                                 ELSE now() + o.delay_us * interval '1 microsecond' END AS due
+                FROM unnest(owed_ids, subscribers, owed, old_counts, new_counts, delays_us, errors)
+                     o (id, name, place, old_count, new_count, delay_us, error)
+                WHERE o.delay_us <> -2
+            ),
+            repeated AS (
+                UPDATE events.outbox_owed w
+                SET retry_count = f.new_count, last_error = f.error, next_retry_at = f.due
+                FROM failure f
+                WHERE w.ctid = f.place AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                  AND w.retry_count = f.old_count
+                RETURNING w.outbox_id, w.subscriber, w.next_retry_at
+            ),
+            added AS ( -- the first failure, or a failover has lost the owed row
                 INSERT INTO events.outbox_owed
                     (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
                      retry_count, last_error, next_retry_at)
-                SELECT e.id, r.name, e.aggregate_type, e.aggregate_id, false,
-                       r.new_count, r.error, r.due
-                FROM (SELECT * FROM events.outbox i
-                      WHERE i.id = ANY (ARRAY[r.id]) ORDER BY i.id OFFSET 0) e
-                WHERE CASE r.name
+                SELECT e.id, f.name, e.aggregate_type, e.aggregate_id, false,
+                       f.new_count, f.error, f.due
+                FROM failure f, LATERAL (SELECT * FROM events.outbox i
+                                         WHERE i.id = ANY (ARRAY[f.id]) ORDER BY i.id OFFSET 0) e
+                WHERE f.place IS NULL AND CASE f.name
                     WHEN '' THEN e.published_at IS NULL AND NOT EXISTS (
                         SELECT FROM events.outbox_subscriber s
                         WHERE e.event_type LIKE ANY (s.patterns)
                           AND (s.group_name <> '' OR s.missing_since IS NULL))
-                    ELSE COALESCE((SELECT get_bit(m.bits, (r.id & 1023)::int) = 0
+                    ELSE COALESCE((SELECT get_bit(m.bits, (f.id & 1023)::int) = 0
                                    FROM events.outbox_mark m
-                                   WHERE m.subscriber = r.name AND m.block = r.id >> 10), true)
+                                   WHERE m.subscriber = f.name AND m.block = f.id >> 10), true)
                          AND (e.published_at IS NULL OR cardinality(mark_blocks) > 0) END
-                ON CONFLICT (outbox_id, subscriber) DO NOTHING;
-            END IF;
-            IF FOUND THEN
-                event_id := r.id;
-                subscriber_name := r.name;
-                due_at := r.due;
-                RETURN NEXT;
-            END IF;
-        END LOOP;
+                ON CONFLICT (outbox_id, subscriber) DO NOTHING
+                RETURNING outbox_id, subscriber, next_retry_at
+            )
+            SELECT * FROM repeated UNION ALL SELECT * FROM added;
+        END IF;
 
         FOR r IN
             SELECT o.name, array_agg(o.id) AS ids, (
@@ -1440,27 +1444,28 @@ BEGIN
             EXECUTE $outbox_sql$
 SET LOCAL lock_timeout = '1s';
 -- db/schema/07_retry_columns.sql
-CREATE FUNCTION events.outbox_mirror(first_id BIGINT, last_id BIGINT) RETURNS VOID
+CREATE FUNCTION events.outbox_mirror(ids BIGINT[]) RETURNS VOID
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
-SET plan_cache_mode = force_generic_plan
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     UPDATE events.outbox e
     SET retry_count = m.retry_count, last_error = m.last_error, next_retry_at = m.next_retry_at
     FROM (SELECT o.ctid AS place, GREATEST(o.retry_count, worst.retry_count) AS retry_count,
                  COALESCE(worst.last_error, o.last_error) AS last_error, worst.next_retry_at
-          FROM events.outbox o
+          FROM (SELECT i.ctid, i.* FROM events.outbox i
+                WHERE i.id = ANY (ids) ORDER BY i.id OFFSET 0) o
           LEFT JOIN LATERAL (
               SELECT CASE WHEN isfinite(w.next_retry_at) THEN LEAST(w.retry_count, 9)
                           ELSE GREATEST(w.retry_count, 10) END AS retry_count,
                      w.last_error, w.next_retry_at
-              FROM events.outbox_owed w
-              WHERE w.outbox_id = o.id
-                AND (w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at))
+              FROM (SELECT * FROM events.outbox_owed x
+                    WHERE x.outbox_id = ANY (ARRAY[o.id]) ORDER BY x.outbox_id OFFSET 0) w
+              WHERE w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at)
               ORDER BY isfinite(w.next_retry_at), w.retry_count DESC, w.next_retry_at, w.subscriber
               LIMIT 1) worst ON true
-          WHERE o.published_at IS NULL AND o.id BETWEEN first_id AND last_id OFFSET 0) m
+          WHERE o.published_at IS NULL OFFSET 0) m
     WHERE e.ctid = m.place AND (e.retry_count, e.last_error, e.next_retry_at)
         IS DISTINCT FROM (m.retry_count, m.last_error, m.next_retry_at);
 END
@@ -1469,21 +1474,32 @@ $$;
 CREATE FUNCTION events.outbox_follow_failure() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
-SET enable_bitmapscan = off SET enable_seqscan = off SET jit = off
-SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET enable_sort = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    event_id BIGINT;
+    ids BIGINT[];
 BEGIN
-    IF TG_RELID = to_regclass('events.outbox_owed') THEN
-        SELECT e.id INTO event_id FROM events.outbox e
-        WHERE e.id = COALESCE(NEW.outbox_id, OLD.outbox_id)
-          AND COALESCE(e.published_at, 'infinity') = 'infinity'
-          AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s)
-        FOR NO KEY UPDATE OF e;
-        IF FOUND THEN
-            PERFORM events.outbox_mirror(event_id, event_id);
-        END IF;
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox_owed') THEN
+        RETURN NULL;
+    ELSIF TG_OP = 'UPDATE' THEN
+        ids := ARRAY(SELECT c.outbox_id FROM (
+            SELECT outbox_id, retry_count, last_error, next_retry_at FROM changed
+            EXCEPT ALL
+            SELECT outbox_id, retry_count, last_error, next_retry_at FROM former
+            WHERE subscriber <> '') c);
+    ELSE
+        ids := ARRAY(
+            SELECT c.outbox_id FROM changed c
+            WHERE (c.retry_count > 0 OR c.last_error IS NOT NULL OR c.next_retry_at = 'infinity')
+              AND (TG_OP = 'DELETE' OR c.subscriber <> '' AND NOT c.onward));
+    END IF;
+    IF cardinality(ids) > 0 THEN
+        PERFORM events.outbox_mirror(ARRAY(
+            SELECT e.id FROM events.outbox e
+            WHERE e.id = ANY (ids) AND COALESCE(e.published_at, 'infinity') = 'infinity'
+            ORDER BY e.id FOR NO KEY UPDATE))
+        WHERE (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s);
     END IF;
     RETURN NULL;
 END
@@ -1492,21 +1508,21 @@ REVOKE ALL ON FUNCTION events.outbox_follow_failure() FROM PUBLIC;
 
 CREATE TRIGGER outbox_follow_failure
 AFTER INSERT ON events.outbox_owed
-FOR EACH ROW
-WHEN ((NEW.retry_count > 0 OR NEW.last_error IS NOT NULL OR NEW.next_retry_at = 'infinity')
-      AND NEW.subscriber <> '' AND NOT NEW.onward)
+REFERENCING NEW TABLE AS changed
+FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_follow_failure();
 
 CREATE TRIGGER outbox_follow_changed_failure
-AFTER UPDATE OF retry_count, last_error, next_retry_at ON events.outbox_owed
-FOR EACH ROW
+AFTER UPDATE ON events.outbox_owed
+REFERENCING OLD TABLE AS former NEW TABLE AS changed
+FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_follow_failure();
 
 CREATE TRIGGER outbox_follow_ended_failure
 AFTER DELETE ON events.outbox_owed
-FOR EACH ROW
-WHEN ((OLD.retry_count > 0 OR OLD.last_error IS NOT NULL OR OLD.next_retry_at = 'infinity')
-      AND pg_trigger_depth() = 0)
+REFERENCING OLD TABLE AS changed
+FOR EACH STATEMENT
+WHEN (pg_trigger_depth() = 0) -- not for the cascade of a deleted event
 EXECUTE FUNCTION events.outbox_follow_failure();
 
 CREATE FUNCTION events.outbox_hand_over_columns() RETURNS TRIGGER
@@ -1566,12 +1582,11 @@ BEGIN
                   SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')
               OFFSET 0) END
     ON CONFLICT DO NOTHING;
-    PERFORM events.outbox_mirror(min(f.id), max(f.id))
-    FROM (SELECT w.outbox_id FROM events.outbox_owed w
-          UNION ALL
-          SELECT e.id FROM events.outbox e
-          WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL) f (id)
-    HAVING count(*) > 0;
+    PERFORM events.outbox_mirror(ARRAY(
+        SELECT w.outbox_id FROM events.outbox_owed w
+        UNION ALL
+        SELECT e.id FROM events.outbox e
+        WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL));
     RETURN COALESCE(NEW, OLD);
 END
 $$;
@@ -3370,7 +3385,7 @@ DROP FUNCTION IF EXISTS events.outbox_drop_statistics(of_table regclass);
 DROP FUNCTION IF EXISTS events.outbox_envelope(about uuid, key text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb);
 DROP FUNCTION IF EXISTS events.outbox_failed();
 DROP FUNCTION IF EXISTS events.outbox_fence(subscriber_name text, token bigint);
-DROP FUNCTION IF EXISTS events.outbox_mirror(first_id bigint, last_id bigint);
+DROP FUNCTION IF EXISTS events.outbox_mirror(ids bigint[]);
 DROP FUNCTION IF EXISTS events.outbox_move_due(OUT moved integer, OUT refused integer, OUT more boolean, OUT next_at timestamp with time zone);
 DROP FUNCTION IF EXISTS events.outbox_notify_mode();
 DROP FUNCTION IF EXISTS events.outbox_own(writer xid);
