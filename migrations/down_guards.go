@@ -34,6 +34,15 @@ END
 $$;
 `
 
+// lacksPublishedEvent is the condition that the subscriber s has yet to mark a published event.
+//
+// rule:pending
+const lacksPublishedEvent = `EXISTS (
+          SELECT FROM events.outbox e
+          LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
+          WHERE e.published_at >= s.since AND e.event_type LIKE ANY (s.patterns)
+            AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1)`
+
 // refuseUndelivered fails if anybody has yet to get an event. Its last two conditions are those of
 // events.outbox_keep_owed. The advice has no CASCADE, which could empty a table of the user's.
 //
@@ -45,11 +54,7 @@ BEGIN
        OR EXISTS (SELECT FROM events.outbox_scheduled)
        OR EXISTS (SELECT FROM events.outbox e,
                               events.outbox_backlog(e.id, e.event_type, e.published_at))
-       OR EXISTS (SELECT FROM events.outbox e
-           JOIN events.outbox_subscriber s
-               ON e.event_type LIKE ANY (s.patterns) AND e.published_at >= s.since
-           LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
-           WHERE get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1)
+       OR EXISTS (SELECT FROM events.outbox_subscriber s WHERE ` + lacksPublishedEvent + `)
     THEN
         RAISE EXCEPTION 'this rollback would delete undelivered events, dead letters or scheduled '
             'events: see outbox status. Keep this migration, or let the workers deliver them. '
@@ -116,11 +121,7 @@ func guardsOf(steps []source) string {
 const (
 	hasMissedEvents = "WHERE s.since < 'infinity'"
 	staysBehind     = `
-      AND (events.outbox_schema_version() < 29 OR s.missing_since IS NOT NULL OR EXISTS (
-          SELECT FROM events.outbox e
-          LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
-          WHERE e.published_at >= s.since AND e.event_type LIKE ANY (s.patterns)
-            AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1))`
+      AND (events.outbox_schema_version() < 29 OR s.missing_since IS NOT NULL OR ` + lacksPublishedEvent + `)`
 )
 
 func (s statement) isGuard() bool { return strings.Contains(string(s), "ERRCODE = 'object_in_use'") }
