@@ -148,7 +148,6 @@ func (c *Counter) selectOldestUnpublished(ctx context.Context) error {
 	c.selection.live = append(c.selection.live, spansUpTo(found, []Span{allIDs})...)
 	c.selection.anyUnpublished = found.Looked > 0
 	c.Unstamped.Capped = found.Looked > c.limit
-	c.Total.Capped = c.Unstamped.Capped
 	return err
 }
 

@@ -79,8 +79,12 @@ func (r *Roster) subscribersIn(mask string) (names []string) {
 
 // sumUp counts the selected events, and those of retries and replays. If failed events use up the
 // limit of the oldest unpublished ones, it counts again together with the newest.
-func (c *Counter) sumUp(ctx context.Context) error {
-	sums, err := c.readSums(ctx)
+func (c *Counter) sumUp(ctx context.Context) (err error) {
+	var sums []sum
+	// Beside very many retries, a first count would be slow and in vain.
+	if !c.Unstamped.Capped || len(c.selection.owingMore) == 0 {
+		sums, err = c.readSums(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -92,6 +96,11 @@ func (c *Counter) sumUp(ctx context.Context) error {
 		sums, err = c.readSums(ctx)
 	}
 	c.applySums(sums)
+	// Without row readers, the subscribers' own scans have found every delivery. So dead letters
+	// that fill the scan of unpublished events are no sign of a backlog.
+	if c.Unstamped.Capped && (!c.Mirrored || c.Unstamped.Undelivered > 0) {
+		c.Total.Capped = true
+	}
 	return err
 }
 

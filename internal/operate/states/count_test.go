@@ -244,6 +244,21 @@ func TestCountEvents(t *testing.T) {
 			"shop/crm; shop/mail; 1..9 published shop/crm:dead shop/mail:marked",
 			counts{"shop/crm": "3+ dead", "shop/mail": "", "group shop": "3+ dead", "total": "3+ dead"},
 		},
+		{
+			"unpublished dead letters are no sign of a backlog",
+			"shop/mail; 1..9 shop/mail:dead",
+			counts{"total": "3+ dead"},
+		},
+		{
+			"the backlog behind many unpublished dead letters is exact",
+			"shop/mail; 1..8 shop/mail:dead; 9",
+			counts{"total": onePending + ", 3+ dead"},
+		},
+		{
+			"unpublished dead letters do not hide the newest unstamped events",
+			"shop/mail; 1..8 shop/mail:dead; 9 shop/mail:marked",
+			counts{"unstamped": "1+ undelivered, 1 pending", "total": "1+ undelivered, 1 pending, 3+ dead"},
+		},
 		{"too many owed retries", "shop/mail; 1..3 published shop/mail:retrying", counts{"total": "3+ undelivered, 3+ retrying"}},
 		{
 			"a lower bound stays one when the next subscriber is counted",

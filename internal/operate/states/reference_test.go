@@ -253,6 +253,9 @@ func (c *reference) countOwed(ctx context.Context) error {
 		}
 
 		capped := int64(len(live)) > c.limit
+		if capped {
+			c.selection.owingMore = append(c.selection.owingMore, m)
+		}
 		retryingCapped := capped && c.PerSubscriber[m.Name].Retrying > 0
 		for _, counts := range c.countsFor(m) {
 			counts.Capped = counts.Capped || capped || !complete
@@ -312,9 +315,9 @@ func (c *reference) countUnpublished(ctx context.Context) error {
 		if err := c.addNew(ctx, ids); err != nil || rest.empty() {
 			return err
 		}
-		c.Total.Capped = true
 		c.Unstamped.Capped = true
-		if c.Total.Pending+c.Total.Held > c.limit {
+		c.Total.Capped = c.Total.Capped || !c.Mirrored || c.Unstamped.Undelivered > 0
+		if c.Total.Pending+c.Total.Held > c.limit && len(c.selection.owingMore) == 0 {
 			break
 		}
 	}
