@@ -126,6 +126,8 @@ func TestNextToStamp(t *testing.T) {
 		{"it ignores lower ids", nil, sameBit + 1, 10, 1},
 		{"it skips a published event", given{eventHas(sameBit, isPublished)}, 0, 10, 1},
 		{"it skips a dead letter", given{eventHas(sameBit, isDead)}, 0, 10, 1},
+		{"it skips a waiting retry", given{eventHas(sameBit, "next_retry_at = '2999-01-01'")}, 0, 10, 1},
+		{"it trusts a retry time only until it is due", given{eventHas(sameBit, "next_retry_at = '2001-01-01'")}, 0, 10, 0},
 		{"it stops after a page of dead letters", given{eventHas(sameBit, isDead)}, 0, 1, 0},
 		{"it ends after the last event", nil, laterEvent + 1, 10, noBlock},
 	} {

@@ -187,9 +187,9 @@ WHERE w.subscriber || '' = ''
 
 -- name: NextToStamp :one
 -- Returns the next block in which Stamp may find work, or no row. It finds the first unpublished
--- event at or after from_id that is not a dead letter, and from there the first block with bits.
--- If page_size events in a row are dead letters, it starts from the last of them. The subscribers
--- that count are the same as in Stamp.
+-- event at or after from_id whose row shows neither a dead letter nor a waiting retry, and from
+-- there the first block with bits. If page_size events in a row show one, it starts from the last
+-- of them. The subscribers that count are the same as in Stamp.
 -- Indexes: outbox_unpublished_idx, outbox_mark_pkey.
 SELECT n.block
 FROM events.outbox_subscriber s
@@ -209,7 +209,7 @@ CROSS JOIN LATERAL (
                 ORDER BY u.id
                 LIMIT sqlc.arg(page_size)::bigint
             ) page
-            WHERE page.next_retry_at IS DISTINCT FROM 'infinity'
+            WHERE (page.next_retry_at > now()) IS NOT TRUE
                 OR page.nth = sqlc.arg(page_size)::bigint
             LIMIT 1
         )
@@ -234,7 +234,7 @@ LIMIT 1;
 -- name: FinishedBlocks :one
 -- Reads the first page_size unpublished events from from_id on, and returns the blocks in which
 -- Stamp would change or return one of them. Like NextToStamp, which decides whether this worker may
--- stamp at all, it skips dead letters. It checks at most most_blocks blocks.
+-- stamp at all, it skips failed events. It checks at most most_blocks blocks.
 --
 -- The result is JSON (see internal/pg/pgjson). `after` is the id after which the search continues.
 -- There is no row if nothing is finished and no event follows, as beside a stuck aggregate.
@@ -259,6 +259,7 @@ waiting AS MATERIALIZED (
         bit_or(set_bit(0::bit(1024), (e.id & 1023)::int, 1)) AS bits
     FROM events.outbox e
     WHERE e.id = ANY ((SELECT p.ids FROM page p)::bigint[])
+        AND (e.next_retry_at > now()) IS NOT TRUE
         AND NOT EXISTS (
             SELECT FROM events.outbox_owed w
             WHERE w.outbox_id = ANY (ARRAY[e.id]) AND w.subscriber || '' <> ''

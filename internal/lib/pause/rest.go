@@ -3,8 +3,8 @@ package pause
 import "time"
 
 const (
-	// restFactor limits a periodic scan to a fiftieth of the time.
-	restFactor = 50
+	// restFactor limits a periodic scan to a hundredth of the time. A worker has two such scans.
+	restFactor = 100
 	maxRest    = time.Minute
 )
 
