@@ -33,7 +33,7 @@ const rowReaderCommit = "cc51ba7f"
 // leaves new failures to the next one.
 func TestUpgradeWithoutAGroup(t *testing.T) {
 	tier.In(t, tier.Upgrade)
-	programs := map[string]string{oldRelease: buildRelease(t, rowReaderCommit), newRelease: buildCommand(t)}
+	programs := map[string]string{oldRelease: documented.BuildRelease(t, "..", rowReaderCommit), newRelease: buildCommand(t)}
 	for _, subscribers := range [][]string{{"mail"}, {"mail", "search"}} {
 		t.Run(strings.Join(subscribers, " and "), func(t *testing.T) {
 			t.Parallel()
@@ -66,21 +66,6 @@ func buildCommand(t *testing.T) (program string) {
 		t.Fatalf("build the command: %v\n%s", err, out)
 	}
 	return program
-}
-
-// buildRelease runs the commands of the upgrade page, with this checkout in the place of GitHub.
-func buildRelease(t *testing.T, commit string) (program string) {
-	checkout, err := filepath.Abs("..")
-	expect.NoError(t, err)
-	commands := documented.Code(t, "../docs/upgrading.md")["Special cases"][""] // the last block
-	commands = strings.NewReplacer("https://github.com/outbox/outbox", `"$1"`, "COMMIT", commit).Replace(commands)
-	cmd := exec.CommandContext(t.Context(), "sh", "-ec", commands, "sh", checkout)
-	cmd.Dir = t.TempDir()
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("build release %s, which the git history must have: %v\n%s", commit, err, out)
-	}
-	return filepath.Join(cmd.Dir, "outbox-"+commit)
 }
 
 const (

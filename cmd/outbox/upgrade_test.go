@@ -2,10 +2,7 @@ package main
 
 import (
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/outbox/outbox/internal/lab/testrig/documented"
@@ -24,7 +21,7 @@ const (
 func TestUpgrade(t *testing.T) {
 	tier.In(t, tier.Upgrade)
 	// Build before any story runs, because the compiler would starve it of CPU.
-	old := buildRelease(t, lastCommit)
+	old := build(documented.BuildRelease(t, "../..", lastCommit))
 	for name, story := range map[string]func(*rollout, build){
 		"a group, and back":      upgradeAndRollBack,
 		"one subscriber":         func(r *rollout, old build) { takeTurns(r, old, "a") },
@@ -42,23 +39,6 @@ func TestUpgrade(t *testing.T) {
 			story(newRollout(t, old), old)
 		})
 	}
-}
-
-// buildRelease runs the commands of the upgrade page, with this checkout in the place of GitHub.
-func buildRelease(t *testing.T, commit string) build {
-	checkout, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	commands := documented.Code(t, "../../docs/upgrading.md")["Special cases"][""] // the last block
-	commands = strings.NewReplacer("https://github.com/outbox/outbox", `"$1"`, "COMMIT", commit).Replace(commands)
-	cmd := exec.CommandContext(t.Context(), "sh", "-ec", commands, "sh", checkout)
-	cmd.Dir = t.TempDir()
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("build release %s, which the git history must have: %v\n%s", commit, err, out)
-	}
-	return build(filepath.Join(cmd.Dir, "outbox-"+commit))
 }
 
 // A group is upgraded and rolled back while it has waiting events, retries and dead letters.
