@@ -271,6 +271,18 @@ func TestAnswersForMissingAndForgottenSubscribers(t *testing.T) {
 	p.answers("shop/mail", "??--D")
 }
 
+// When an earlier release named a group, it marked the dead letters in events.outbox as withheld
+// from a missing subscriber, which had never read them.
+func TestAnswersForADeadLetterThatWasPassed(t *testing.T) {
+	p := newPrograms(t)
+	p.runOnce("shop", "mail=Odd")
+	p.emit("Odd", "Odd")
+	p.db.Exec(t, "UPDATE events.outbox_subscriber SET withheld = '{[1,1]}'")
+	p.db.Exec(t, "INSERT INTO events.outbox_mark VALUES ('shop/mail', 0, set_bit(0::bit(1024), 1, 1))")
+	p.runOnce("shop", "mail=Odd")
+	p.answers("shop/mail", "?D")
+}
+
 func TestAnswersForAnAdoptedTable(t *testing.T) {
 	p := adopted(t)
 	p.runOnce("shop", "mail=Paid")
