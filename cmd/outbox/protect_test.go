@@ -85,7 +85,8 @@ func TestProtect(t *testing.T) {
 }
 
 // A story moves one database between endpoints. "on E" makes it a copy on that endpoint, or outside
-// Neon. "sends" and "waits" publish an event, and say what a worker with the documented grants does.
+// Neon. "sends" and "waits" publish an event, and say what a worker with the documented grants
+// does.
 func TestOutboxBelongsToItsFirstEndpoint(t *testing.T) {
 	t.Parallel()
 	for name, story := range map[string]string{

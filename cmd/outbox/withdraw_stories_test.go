@@ -379,7 +379,7 @@ func TestWaitForStoppedEvents(t *testing.T) {
 	s.do("events pass --state replayed --yes")
 	o := <-waited
 	if o.code != cli.ExitFailure || !strings.Contains(o.stdout, "0 of 1 delivered, 1 stopped by an operator") {
-		t.Errorf("%+v", o)
+		t.Errorf("got %+v, want a failure that counts the stopped delivery", o)
 	}
 }
 

@@ -71,9 +71,9 @@ func holdBackSuccessors(batch []queue.Outcome, lost map[*queue.Row]Loss) {
 	}
 }
 
-// findStaleRetries returns the retries in batch whose events come from an earlier run of the server.
-// That run may have lost the deliveries of their aggregates' earlier events. A stored retry would
-// become due ahead of those, so the event is read again in its turn instead.
+// findStaleRetries returns the retries in batch whose events come from an earlier run of the
+// server. That run may have lost the deliveries of their aggregates' earlier events. A stored retry
+// would become due ahead of those, so the event is read again in its turn instead.
 func findStaleRetries(ctx context.Context, q *eventsdb.Queries, batch []queue.Outcome) (map[*queue.Row]Loss, error) {
 	isRetry := func(o queue.Outcome) bool {
 		return o.Result.Kind == dispatch.Retry && o.Row.Origin.HandlerContext != nil
