@@ -20,8 +20,9 @@ func newDiscardCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "discard [ID …]",
 		Short: "Delete dead letters, and keep a copy",
-		Long: `Copy dead letters to the table events.outbox_discarded, and delete them. If the event
-has other subscribers, it stays in the table, and is discarded only for the subscriber that failed.
+		Long: `Copy dead letters to the table events.outbox_discarded, and delete them. Only the failed
+delivery is deleted. Its event stays until it is archived, and gets its published_at once no other
+subscriber waits for it.
 
 --to sets another destination for the copies:
 
@@ -30,7 +31,7 @@ has other subscribers, it stays in the table, and is discarded only for the subs
   table:S.T        table T in schema S of the same database, which is created if it is missing
 
 If one of the given ids is not a dead letter, nothing is changed. After an error, the file can
-contain events that were not deleted.`,
+contain events that were not discarded.`,
 		Example: `  outbox events discard 4711
   outbox events discard 4711 4712 --to discarded.ndjson
   outbox events discard --type InvoicePaid --older-than 30d --to table:ops.discarded_events
