@@ -134,7 +134,7 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		}, []string{"outbox_pkey", "outbox_owed_due_idx", "all of outbox_subscriber", "all of outbox_receipt"}, 150},
 		{"MirrorUnclaimed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.MirrorUnclaimed(ctx, eventsdb.MirrorUnclaimedParams{FromID: unclaimed, ToID: unclaimed + few - 1, EventTypes: []string{"Placed"}})
-		}, []string{"outbox_pkey", "outbox_owed_pkey"}, 100},
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "all of outbox_subscriber"}, 450},
 		{"RecordReplayStart", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.RecordReplayStart(ctx, "mail")
 		}, []string{"outbox_owed_due_idx", "all of outbox_subscriber", "all of outbox_subscription"}, 550},

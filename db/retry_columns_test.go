@@ -491,6 +491,23 @@ func TestUnclaimedEventsAreMirroredOnRequest(t *testing.T) {
 	equal(t, "published events", eventsWhere(t, tx, "published_at IS NOT NULL"), nil)
 }
 
+func TestOtherWritesDoNotMirrorAnUnclaimedEvent(t *testing.T) {
+	t.Parallel()
+	d := exampleDatabase(t)
+	for name, write := range map[string]given{
+		"an operator's retry":       {"UPDATE events.outbox_owed SET next_retry_at = next_retry_at"},
+		"the end of another's wait": {owes(mail, theEvent, "last_error = 'later'"), owesNothing(mail)},
+		"a hand-over":               {pollerRuns, forget(ownPoller)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tx := begin(t, d, subscriberHas(mail, otherTypes), isUnclaimed(theEvent))
+			exec(t, tx, write...)
+			looksDead := "retry_count >= 10 OR next_retry_at IS NOT NULL"
+			equal(t, "events that look dead", eventsWhere(t, tx, looksDead), nil)
+		})
+	}
+}
+
 // The audit gets an event when it is stamped, so a DELETE must not take the event before that.
 func TestDeleteSkipsAnUnauditedEvent(t *testing.T) {
 	t.Parallel()

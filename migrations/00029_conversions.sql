@@ -319,7 +319,8 @@ BEGIN
                      w.last_error, w.next_retry_at
               FROM (SELECT * FROM events.outbox_owed x
                     WHERE x.outbox_id = ANY (ARRAY[o.id]) ORDER BY x.outbox_id OFFSET 0) w
-              WHERE w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at)
+              WHERE (w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at))
+                AND (w.subscriber <> '' OR o.next_retry_at = 'infinity')
               ORDER BY isfinite(w.next_retry_at), w.retry_count DESC, w.next_retry_at, w.subscriber
               LIMIT 1) worst ON true
           WHERE o.published_at IS NULL OFFSET 0) m

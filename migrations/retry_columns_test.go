@@ -68,6 +68,18 @@ func TestMigrationMirrorsStoredFailures(t *testing.T) {
 	}
 }
 
+// A standby may wait for the event's type, which only a worker can tell.
+func TestMigrationLeavesUnclaimedEventsToTheWorkers(t *testing.T) {
+	t.Parallel()
+	db := storedFailures(t)
+	exec(t, db, "UPDATE events.outbox_subscriber SET types = '{dead}', patterns = '{dead}'", `INSERT INTO events.outbox_owed
+		SELECT id, '', aggregate_type, aggregate_id, false, 10, 'no subscriber', 'infinity'
+		FROM events.outbox WHERE event_type = 'pending'`)
+	up(t, db)
+	expect.Equal(t, "retry columns", retryColumns(t, db)[1], "pending 0")
+	expect.Equal(t, "owed row", owedRows(t, db)[1], "2  10 no subscriber Infinity")
+}
+
 func TestMigrationLeavesTheColumnsToARowReader(t *testing.T) {
 	t.Parallel()
 	db := storedFailures(t)

@@ -11,6 +11,9 @@
 -- Whoever changes a failure locks its event first, because the mirror is written last.
 
 -- Brings the mirror up to date for some events. Only a dead letter raises retry_count to 10.
+--
+-- An event without a subscriber may only wait for a standby. So that dead letter counts only once
+-- the query MirrorUnclaimed has set the event's next_retry_at.
 CREATE FUNCTION events.outbox_mirror(ids BIGINT[]) RETURNS VOID
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
@@ -29,7 +32,8 @@ BEGIN
                      w.last_error, w.next_retry_at
               FROM (SELECT * FROM events.outbox_owed x
                     WHERE x.outbox_id = ANY (ARRAY[o.id]) ORDER BY x.outbox_id OFFSET 0) w
-              WHERE w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at)
+              WHERE (w.retry_count > 0 OR w.last_error IS NOT NULL OR NOT isfinite(w.next_retry_at))
+                AND (w.subscriber <> '' OR o.next_retry_at = 'infinity')
               ORDER BY isfinite(w.next_retry_at), w.retry_count DESC, w.next_retry_at, w.subscriber
               LIMIT 1) worst ON true
           WHERE o.published_at IS NULL OFFSET 0) m
@@ -40,10 +44,8 @@ $$;
 
 -- Mirrors the events whose failures a statement has changed. One update for all of them takes a
 -- third of the time of one for each, and a replay's rows cause none. The owed rows are read after
--- the lock, so that the later of two writers sees both changes.
---
--- An event without a subscriber may only wait for a standby. So its dead letter shows only after an
--- UPDATE, which need not change it: see the query MirrorUnclaimed.
+-- the lock, so that the later of two writers sees both changes. An UPDATE of an unclaimed event's
+-- owed row counts even if it changes nothing.
 CREATE FUNCTION events.outbox_follow_failure() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp

@@ -169,21 +169,29 @@ SELECT
 FROM stamped;
 
 -- name: MirrorUnclaimed :exec
--- Makes the rows of unclaimed events of the given types show their dead letters. The update changes
--- nothing, but fires the mirror's trigger. It skips locked events, which the next review finds.
+-- Makes the rows of unclaimed events of the given types show their dead letters. The update of the
+-- owed rows changes nothing. It proves that they still exist, and fires the mirror's trigger, which
+-- fills in the other columns. The query skips locked events, which the next review finds.
 -- Indexes: outbox_pkey, outbox_owed_pkey.
-UPDATE events.outbox_owed w
-SET retry_count = w.retry_count
-WHERE w.subscriber || '' = ''
-    AND w.outbox_id = ANY (ARRAY(
-        SELECT e.id
-        FROM events.outbox e
-        WHERE e.id BETWEEN sqlc.arg(from_id)::bigint AND sqlc.arg(to_id)::bigint
-            AND COALESCE(e.published_at, 'infinity') = 'infinity'
-            AND e.next_retry_at IS NULL
-            AND e.event_type || '' = ANY (sqlc.arg(event_types)::text[])
-        FOR NO KEY UPDATE SKIP LOCKED
-    ));
+WITH unclaimed AS (
+    UPDATE events.outbox_owed w
+    SET retry_count = w.retry_count
+    WHERE w.subscriber || '' = ''
+        AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) -- rule:mirror
+        AND w.outbox_id = ANY (ARRAY(
+            SELECT e.id
+            FROM events.outbox e
+            WHERE e.id BETWEEN sqlc.arg(from_id)::bigint AND sqlc.arg(to_id)::bigint
+                AND COALESCE(e.published_at, 'infinity') = 'infinity'
+                AND e.next_retry_at IS NULL
+                AND e.event_type || '' = ANY (sqlc.arg(event_types)::text[])
+            FOR NO KEY UPDATE SKIP LOCKED
+        ))
+    RETURNING w.outbox_id
+)
+UPDATE events.outbox o
+SET next_retry_at = 'infinity'
+WHERE o.id = ANY (ARRAY(SELECT u.outbox_id FROM unclaimed u));
 
 -- name: NextToStamp :one
 -- Returns the next block in which Stamp may find work, or no row. It finds the first unpublished

@@ -192,10 +192,11 @@ var additions = map[string]struct{ group, old, new string }{
 // tableStories are about published_at and the retry columns. They need no relay, which would want
 // every type.
 var tableStories = map[string]string{
-	"the worst failure shows":      "named audit; start a=Refund b=Refund; fail Refund x a; reject Refund y; inspect; archive; retry; inspect",
-	"a stopped group holds":        "named relay; start a=Refund; stop all; publish Refund x; archive; start a=Refund; inspect",
-	"a standby's type is not dead": "named; start a=Refund; start a=OrderA,Refund; publish OrderA x; publish Other y; inspect; stop old; inspect",
-	"a discard is audited":         "named audit; start a=Refund; fail Refund x; withdraw Refund; inspect; discard; archive; inspect",
+	"the worst failure shows":       "named audit; start a=Refund b=Refund; fail Refund x a; reject Refund y; inspect; archive; retry; inspect",
+	"a stopped group holds":         "named relay; start a=Refund; stop all; publish Refund x; archive; start a=Refund; inspect",
+	"a standby's type is not dead":  "named; start a=Refund; start a=OrderA,Refund; publish OrderA x; publish Other y; inspect; stop old; inspect",
+	"a retry skips an awaited type": "unnamed; start a=Refund; start a=Refund d=*; publish Other y; inspect; retry-all; inspect; stop old; inspect",
+	"a discard is audited":          "named audit; start a=Refund; fail Refund x; withdraw Refund; inspect; discard; archive; inspect",
 }
 
 // teller returns a function that plays a story as a subtest.
