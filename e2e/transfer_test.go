@@ -213,7 +213,7 @@ func deliverLater(h *hosted) {
 	h.db.Exec(h.t, `SELECT events.publish('later', g, 'Later', '{}'),
 			CASE WHEN g % 10 = 0 THEN setval('events.outbox_id_seq', currval('events.outbox_id_seq') + 1014) END
 		FROM generate_series(1, $1::int) g`, events)
-	// Many such tests run at once, so each thousand gets a deadline of its own.
+	// Other tests run meanwhile, so each thousand gets a deadline of its own.
 	const delivered = "events.outbox WHERE event_type = 'Later' AND published_at IS NOT NULL"
 	for n := 1000; n <= events; n += 1000 {
 		awaitRows(h.t, h.db.Pool, fmt.Sprintf("(SELECT FROM %s LIMIT %d) delivered", delivered, n), n, "true")
@@ -389,6 +389,7 @@ func TestStatementBudgetInBytes(t *testing.T) {
 	var cases sync.WaitGroup
 	defer cases.Wait()
 	slots := make(chan struct{}, 20)
+	busy := make(chan struct{}, 2) // for the steps that need a core, or they would starve each other
 	run := func(name string, budget float64, steps ...func(*hosted)) {
 		slots <- struct{}{}
 		cases.Go(func() {
@@ -429,7 +430,12 @@ func TestStatementBudgetInBytes(t *testing.T) {
 		extra := extraBudgets[name]
 		run("one replica/"+name, budget+extra, withMetrics, reach)
 		run("audit/"+name, budget+extra, withMetrics, withAudit, reach)
-		run("audit and later events/"+name, budget+extra, withMetrics, withAudit, reach, deliverLater)
+		run("audit and later events/"+name, budget+extra, withMetrics, withAudit, func(h *hosted) {
+			busy <- struct{}{}
+			defer func() { <-busy }()
+			reach(h)
+			deliverLater(h)
+		})
 		run("two replicas/"+name, budget+2*extra+peer, withMetrics, withTwoReplicas, reach)
 		if name == "standby" {
 			extra = peer // Behind a pooler, each try for the lock is a transaction.
