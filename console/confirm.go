@@ -46,7 +46,7 @@ type sample struct {
 // sampleOf returns e with the given subscriber's last error. If subscriber is empty, it uses the
 // event's own error, or else the first error of any subscriber.
 func sampleOf(e states.Event, subscriber string) sample {
-	s := sample{Event: e, Error: e.LastError}
+	s := sample{Event: e, Error: states.WithoutMirror(e).LastError}
 	for _, delivery := range e.LackedBy {
 		switch subscriber {
 		case "":

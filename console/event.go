@@ -224,7 +224,7 @@ func (p *eventPage) buildTimeline() {
 // unrecordedFailures returns steps for failures that are known only from a stored last error,
 // because the attempt history has no entry for them.
 func unrecordedFailures(d *inspect.Detail) (steps []timelineStep) {
-	rowFailure := states.Delivery{Attempts: d.Attempts, LastError: d.LastError}
+	rowFailure := states.Delivery{Attempts: d.Attempts, LastError: states.WithoutMirror(d.Event).LastError}
 	for i, l := range append([]states.Delivery{rowFailure}, d.LackedBy...) {
 		isEventRow := i == 0
 		recorded := slices.ContainsFunc(d.Failures, func(f inspect.Failure) bool {

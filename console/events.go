@@ -388,6 +388,7 @@ func (p *eventsPage) explainEmpty(more bool) {
 // viewRow condenses the deliveries of e into one row. It shows the highest attempt count, the first
 // error and the earliest retry.
 func viewRow(e states.Event, o *status.Overview, now time.Time) eventRow {
+	e = states.WithoutMirror(e)
 	v := eventRow{
 		Event:       e,
 		Error:       e.LastError,

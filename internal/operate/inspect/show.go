@@ -258,8 +258,8 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) ([]events
 // Delivered returns PublishedAt if every subscriber had received the event by that time. It returns
 // nil if a subscriber has not received the event, or may have received it later.
 //
-// With several subscribers, published_at is set even while one of them is still retrying, and the
-// time of a successful retry is not recorded.
+// Workers of earlier releases set published_at while a subscriber was still retrying, and the time
+// of a successful retry is not recorded.
 func (d *Detail) Delivered() *time.Time {
 	// If attempts failed but the event's retry_count is 0, they were retried for an individual
 	// subscriber, independently of published_at.

@@ -60,7 +60,7 @@ type Event struct {
 	// RetryCount is the column retry_count. It is at least 10 for a dead letter, however many
 	// attempts were made.
 	RetryCount int `json:"retry_count"`
-	// LastError is the column last_error: the error of the latest failed attempt.
+	// LastError is the column last_error: the error of the worst failure, which may have ended.
 	LastError string `json:"last_error"`
 	// NextRetryAt is the time of the next attempt according to events.outbox, or nil if none is
 	// scheduled there. The retries of individual subscribers are in LackedBy.
@@ -79,6 +79,18 @@ type Event struct {
 // inspect.Filter.SetAggregate accepts.
 func (e Event) Aggregate() string {
 	return e.AggregateType + "/" + cmp.Or(e.AggregateKey, e.AggregateID.String())
+}
+
+// WithoutMirror returns e without the error and the retry time of its row, unless they describe one
+// of its deliveries. Otherwise they can belong to a subscriber that a filter has left out, or to a
+// failure that has ended.
+func WithoutMirror(e Event) Event {
+	fromEventRow := func(l Delivery) bool { return l.FromEventRow }
+	if len(e.LackedBy) > 0 && !slices.ContainsFunc(e.LackedBy, fromEventRow) {
+		e.LastError = ""
+		e.NextRetryAt = nil
+	}
+	return e
 }
 
 // Derived is an event together with its delivery state for each subscriber. No column stores
