@@ -91,7 +91,7 @@ func reportMedians(b *testing.B, once func() (measure.Result, error)) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// eventsVariable replaces the number of events of Aged and Console.
+// eventsVariable replaces the number of events of Aged, Console, Replay and DeadLetters.
 const eventsVariable = "OUTBOX_BENCH_EVENTS"
 
 func eventsOr(b *testing.B, usual int) int {

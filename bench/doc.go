@@ -9,7 +9,7 @@
 //
 // The benchmarks start a private PostgreSQL with fsync on. To measure another server, set
 // OUTBOX_BENCH_DATABASE_URL; the role needs CREATEDB. `outbox bench` runs a part of the same plan.
-// OUTBOX_BENCH_EVENTS changes the number of events of Aged and Console.
+// OUTBOX_BENCH_EVENTS changes the number of events of Aged, Console, Replay and DeadLetters.
 //
 // # Comparing commits
 //
@@ -117,6 +117,12 @@
 // A worker drains a replay of 1,000 aggregates: 50,000 events to Redis, or 20,000 to a handler of
 // TypedTxBatch. events/s includes the worker's start and stop. events/batch is the mean size of a
 // batch or a shared transaction.
+//
+// # DeadLetters
+//
+// A handler makes a dead letter of each of 100,000 waiting events. record-s lasts from the worker's
+// start until all are stored. idle-server-% is the CPU time of the whole server over the next 30
+// idle seconds, and needs Linux and a local server. status-us is `status` on a new connection.
 //
 // # Middleware
 //

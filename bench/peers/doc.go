@@ -51,7 +51,7 @@
 //	Replicas       Steady at 3,000 events a second, with three processes that share them
 //	Far            Steady at 1,000 events a second, with 2 ms between consumer and database
 //	Drain          a backlog of 50,000 events, from the first handler to the last durable outcome;
-//	               for named groups, published/s runs until the last published_at
+//	               for Outbox, published/s runs until the last published_at
 //	GroupsLatency  Latency of three consumer groups; the delivery to each one counts
 //	GroupsDrain    Drain until each of three consumer groups has all events
 //	Publishers     commits of 16 sessions with one event each, beside a consumer

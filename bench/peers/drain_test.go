@@ -19,9 +19,7 @@ const (
 )
 
 // BenchmarkDrain measures how fast a backlog is drained. See the package documentation.
-func BenchmarkDrain(b *testing.B) {
-	takeTurnsDraining(b, drainEvents, append(candidates(), namedGroup))
-}
+func BenchmarkDrain(b *testing.B) { takeTurnsDraining(b, drainEvents, candidates()) }
 
 func BenchmarkGroupsDrain(b *testing.B) { takeTurnsDraining(b, drainEvents, threeGroups) }
 
@@ -79,7 +77,7 @@ func drain(tb testing.TB, c candidate, events int) figures {
 	if !db.waitNone(tb, db.anyPending(), deadline) {
 		done = handled.Load() / int64(len(c.groups))
 	}
-	ours, isOurs := db.system.(outboxSystem)
+	_, isOurs := db.system.(outboxSystem)
 	if isOurs || c.peer == "floor" {
 		db.flush(tb)
 	}
@@ -91,7 +89,7 @@ func drain(tb testing.TB, c candidate, events int) figures {
 	if writes {
 		f["round-trips"] = float64(requests.Load()) / float64(done)
 	}
-	if isOurs && ours.named() {
+	if isOurs {
 		if !db.waitNone(tb, anyUnpublished, first.Add(waitTimeout)) {
 			tb.Fatal("events stay unpublished")
 		}

@@ -53,7 +53,7 @@ func (s outboxSystem) open(ctx context.Context) (_ system, err error) {
 
 func (s outboxSystem) migrate(ctx context.Context) error {
 	err := migrations.Apply(ctx, s.address)
-	if err != nil || !s.named() {
+	if err != nil || s.groups[0] == "" {
 		return err
 	}
 	// Register the groups now: a group only receives events published after its first start.
@@ -63,8 +63,6 @@ func (s outboxSystem) migrate(ctx context.Context) error {
 	}
 	return stop()
 }
-
-func (s outboxSystem) named() bool { return s.groups[0] != "" }
 
 func (s outboxSystem) close() {
 	if s.pool != nil {
@@ -210,11 +208,8 @@ const anyUnpublished = "SELECT max(id) IS NOT NULL FROM events.outbox WHERE publ
 const anyCheckpointBehind = `SELECT EXISTS (SELECT FROM events.outbox_subscriber
 	WHERE events.outbox_checkpoint(name) @> (SELECT max(id) FROM events.outbox))`
 
-// anyPending checks events.outbox_mark for named groups, because published_at is only set later.
+// anyPending checks events.outbox_mark, because published_at is only set later.
 func (s outboxSystem) anyPending() string {
-	if !s.named() {
-		return anyUnpublished
-	}
 	return `SELECT EXISTS (SELECT FROM events.outbox_subscriber s, events.outbox_unmarked(s.name, 1, 9223372036854775807, 100) u
 		WHERE (SELECT min(id) FROM events.outbox WHERE id >= u.first_id) <= u.last_id)`
 }

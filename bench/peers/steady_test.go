@@ -17,7 +17,7 @@ const steadyPublishers = 8
 func BenchmarkSteady(b *testing.B) {
 	for _, rate := range []int{100, 1000, 3000} {
 		b.Run(fmt.Sprint("rate=", rate), func(b *testing.B) {
-			takeTurnsAt(b, rate, append(candidates(), namedGroup, besideDeadLetters))
+			takeTurnsAt(b, rate, append(candidates(), besideDeadLetters))
 		})
 	}
 }

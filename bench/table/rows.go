@@ -30,7 +30,6 @@ type row struct {
 // These suffixes follow the unit in a key of results, and select a candidate of bench/peers.
 const (
 	ours       = " outbox/defaults"
-	named      = " outbox/named-group"
 	besideDead = " outbox/dead-letters"
 	river      = " river/tuned"
 	watermill  = " watermill-sql/tuned"
@@ -103,8 +102,7 @@ var allRows = []row{
 	}},
 	{name: "backlog", module: peers, benchmark: "Drain", lines: []line{
 		besidePeers("events/s", "events/s"),
-		newLine("named group, events/s", median("events/s"+named)),
-		newLine("named group, `published_at`/s", median("published/s"+named)),
+		newLine("`published_at`/s", median("published/s"+ours)),
 	}},
 	{name: "groups-latency", module: peers, benchmark: "GroupsLatency", length: 2 * time.Second, lines: []line{
 		threeGroups("p50, ms", "p50-us"), threeGroups("p99, ms", "p99-us"),
@@ -128,6 +126,11 @@ var allRows = []row{
 	sink("webhook"), sink("nats"), sink("redis"), sink("kafka"),
 	middleware("kafka"), middleware("nats"), middleware("rabbitmq"), middleware("redis"),
 	replay("redis"), replay("tx"),
+	{name: "dead-letters", module: floors, benchmark: "DeadLetters/named", lines: []line{
+		newLine("time to record them, s", median("record-s")),
+		newLine("server CPU of an idle worker, % of a core", median("idle-server-%")),
+		newLine("`outbox status`, ms", median("status-us")),
+	}},
 	{name: "costs", module: floors, benchmark: "Costs/all", length: time.Second, lines: []line{
 		relativeToFloor("WAL for an insert", "insert-log-B"),
 		relativeToFloor("WAL for setting `published_at`", "mark-log-B"),
@@ -173,7 +176,7 @@ func steady(rate int, more ...line) row {
 		besidePeers("commit to handler, p50, ms", delivery),
 		besidePeers("with the transaction, p50, ms", "p50-us"),
 		besidePeers("with the transaction, p99, ms", "p99-us"),
-		newLine("by setup, p50, ms", median(delivery+named), median(delivery+besideDead)),
+		newLine("beside dead letters, p50, ms", median(delivery+besideDead)),
 	}
 	return row{name: fmt.Sprint("steady-", rate), module: peers, benchmark: fmt.Sprint("Steady/rate=", rate), length: underLoad, lines: append(lines, more...)}
 }
