@@ -160,11 +160,12 @@ BEGIN
                   SELECT s.name FROM events.outbox_subscriber s WHERE s.group_name <> '')
               OFFSET 0) END
     ON CONFLICT DO NOTHING;
-    PERFORM events.outbox_mirror(ARRAY(
-        SELECT w.outbox_id FROM events.outbox_owed w
-        UNION ALL
-        SELECT e.id FROM events.outbox e
-        WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL));
+    PERFORM events.outbox_mirror(array_agg(f.id))
+    FROM (SELECT w.outbox_id FROM events.outbox_owed w
+          UNION ALL
+          SELECT e.id FROM events.outbox e
+          WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL) f (id)
+    HAVING count(*) > 0;
     RETURN COALESCE(NEW, OLD);
 END
 $$;
