@@ -18,9 +18,9 @@ import (
 // FailuresAtMost is the maximum number of failed deliveries that [FailuresByError] reads.
 const FailuresAtMost = 5000
 
-// ErrorClass groups the failed deliveries whose errors have the same first 100 bytes, ignoring ids,
-// numbers and quoted strings. Errors that start with different HTTP statuses are in different
-// classes.
+// ErrorClass groups the failed deliveries whose errors have the same first 100 bytes and the same
+// wrapped cause, ignoring ids, numbers and quoted strings. Errors with different HTTP statuses are
+// in different classes.
 type ErrorClass struct {
 	// ID identifies the class. It is stable across calls, and does not contain the error's text.
 	ID string
@@ -72,7 +72,7 @@ func (s *SubscriberStatus) Failures(state states.State) states.Number {
 // errorClassifier groups failed deliveries into classes.
 type errorClassifier struct {
 	classes []ErrorClass
-	// byPattern maps the result of errorPattern to an index in classes.
+	// byPattern maps the pattern of an error to an index in classes.
 	byPattern map[string]int
 	// byText caches the index for each error text, so that a repeated error skips the regular
 	// expressions.
@@ -99,7 +99,7 @@ func (c *errorClassifier) add(e states.Event) {
 
 // classOf returns the index of the class for an error text, and creates the class if needed.
 func (c *errorClassifier) classOf(text string) int {
-	pattern := errorPattern(text)
+	pattern := errorPattern(text) + wrappedCause(text)
 	if _, seen := c.byPattern[pattern]; !seen {
 		sum := sha256.Sum256([]byte(pattern))
 		c.byPattern[pattern] = len(c.classes)

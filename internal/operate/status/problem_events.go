@@ -283,14 +283,20 @@ var (
 	// UUIDs and numbers.
 	variableParts = regexp.MustCompile(`"[^"]*"|'[^']*'|[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|\b[0-9a-fA-F]*[0-9][0-9a-fA-F]*\b`)
 	httpStatus    = regexp.MustCompile(`^[1-5][0-9]{2}\b`)
+	// innerStatus matches an HTTP error status within a text. Only the preceding word tells it from
+	// an id, as in "upstream returned 404" and "no order 404".
+	innerStatus = regexp.MustCompile(`(?i)(?:: |(?:status|code|http[/\d.]*|error|returned|respon[ds]ed?|answered|replied|received|got|with)\W{1,3})([45]\d\d)\b`)
 )
 
 // errorPattern returns a key that is equal for similar errors: the start of text, with its variable
-// parts masked. A leading HTTP status is kept, so that 500 and 503 stay distinct.
+// parts masked. An HTTP status is kept, so that 500 and 503 stay distinct.
 func errorPattern(text string) string {
 	text = words.SingleSpaced(text)
 	status := httpStatus.FindString(text)
 	rest := strings.TrimPrefix(text, status)
+	if inner := innerStatus.FindStringSubmatch(rest); status == "" && inner != nil {
+		status = inner[1]
+	}
 	if len(rest) > 100 {
 		rest = strings.ToValidUTF8(rest[:100], "")
 	}
