@@ -81,7 +81,7 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 	if err := r.ParseForm(); err != nil {
 		return errInvalidForm
 	}
-	if err := checkActionParams(r.PostForm, "part"); err != nil {
+	if err := checkActionParams(r.PostForm, "part", shownParam); err != nil {
 		return err
 	}
 	s := submission{

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strconv"
@@ -27,9 +28,16 @@ func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, 
 		if err != nil {
 			return actionResult{}, err
 		}
+		parts, err = keepShown(parts, s.form)
+		if err != nil || len(parts) == 0 {
+			return actionResult{}, cmp.Or[error](err, errChanged)
+		}
 	}
 	if len(parts) == 0 {
 		return actionResult{}, &pageError{http.StatusBadRequest, "No event is selected", nothingChanged}
+	}
+	if err := c.checkWithdrawn(ctx, s.form, parts); err != nil {
+		return actionResult{}, err
 	}
 
 	result := actionResult{events: len(parts)}
@@ -79,6 +87,9 @@ func (c *Console) discard(ctx context.Context, s submission, parts []states.Part
 	discarded, err := actions.Discard(pgsession.WithOwnCallbacks(ctx), c.cfg.DB, parts, admin.CopyTable(admin.Discarded), s.order)
 	if err != nil {
 		return "", explainInterruption(err, discarded)
+	}
+	if discarded == 0 {
+		return "", errChanged
 	}
 	return deadLettersLink(s.form) + "&discarded=" + strconv.Itoa(discarded), nil
 }

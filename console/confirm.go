@@ -21,7 +21,8 @@ type confirmPage struct {
 	layout
 	Question, Lead string
 	Warnings       []string
-	Recipients     []recipient // the subscribers that a resend will reach
+	Deliveries     string // the sum of Recipients
+	Recipients     []recipient
 	Samples        []sample
 	ListTitle      string // the heading of Samples
 	More, MoreHref string // the link to the events that Samples omits

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -65,6 +66,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	p.CLICommand = chosen.command
 	p.Back = backLink(v, ids[0])
 	count := int64(len(ids))
+	p.countDeliveries(chosen.parts, subscriber)
 	p.listSamples(verb, oldest, chosen.parts, count)
 	p.describeSelection(chosen, count)
 
@@ -90,12 +92,12 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	case inspect.VerbPass:
 		p.askPass(object)
 	case inspect.VerbResend:
-		p.askResend(object, chosen.parts, len(selected)-len(ids))
+		p.askResend(object, len(selected)-len(ids))
 	}
 	if chosen.skipped != "" {
 		p.Effects = append(p.Effects, chosen.skipped)
 	}
-	if sends && !chosen.byFilter {
+	if sends {
 		if err := c.warnOfWithdrawn(ctx, chosen.parts, p); err != nil {
 			return err
 		}
@@ -110,6 +112,22 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 		p.Effects = append(p.Effects, "Events that have started to match since "+words.Clock(p.Now, p.Now)+" are not affected.")
 	}
 	return nil
+}
+
+// recipient is a subscriber, and the number of its deliveries that an action changes.
+type recipient struct{ Name, Deliveries string }
+
+// countDeliveries counts parts by subscriber, however many there are. A part without a subscriber
+// belongs to the chosen one, if any.
+func (p *confirmPage) countDeliveries(parts []states.Part, chosen string) {
+	counts := make(map[string]int64)
+	for _, part := range parts {
+		counts[cmp.Or(part.Subscriber, chosen, "the unnamed group, or no subscriber")]++
+	}
+	p.Deliveries = words.Quantity(int64(len(parts)), "delivery")
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		p.Recipients = append(p.Recipients, recipient{name, words.Quantity(counts[name], "delivery")})
+	}
 }
 
 // listSamples lists the oldest of the count selected events. Each is shown with the error of its
@@ -188,7 +206,7 @@ func (p *confirmPage) askDiscard(o actionObject) {
 	p.Button = "Discard " + words.Quantity(o.count, "event")
 	p.Danger = true
 	p.BackText = "Keep " + o.them
-	p.Lead += o.theyAre + " discarded, and will not be delivered to " + cmp.Or(o.subscriber, "the subscribers that failed") + "."
+	p.Lead += o.theyAre + " discarded, and will not be delivered to " + cmp.Or(o.subscriber, "the subscribers below") + "."
 	p.Effects = []string{
 		"Each event is copied to the table events.outbox_discarded first. " +
 			"To restore one, see " + manual.URL + "recovery.md#putting-an-event-back",

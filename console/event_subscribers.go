@@ -26,6 +26,7 @@ type eventActions struct {
 	Subscriber string   // empty for all subscribers
 	Confirmed  []button // the buttons that lead to a confirmation page
 	Retry      string   // the label of the button that retries immediately; empty for no button
+	Shown      []string // the values of [shownParam] for that button
 }
 
 // Any reports whether there is a button.
@@ -149,6 +150,8 @@ func (p *eventPage) offerForAll() {
 	switch {
 	case failures > 1:
 		p.ForAll.Retry = "Retry all failed deliveries"
+		failed := slices.DeleteFunc(slices.Clone(p.LackedBy), func(l states.Delivery) bool { return l.State == states.Waiting })
+		p.ForAll.Shown = encodeParts(states.PartsOf(p.ID, failed))
 	case failures == 1:
 	// That subscriber's row already has the buttons.
 	case p.Unclaimed():

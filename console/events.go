@@ -322,6 +322,19 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool)
 	return err
 }
 
+// Deliveries returns the values of [shownParam] for the rows. A resend has none, because its
+// confirmation finds the subscribers.
+func (p *eventsPage) Deliveries() []string {
+	if p.Filter.State == states.Published {
+		return nil
+	}
+	var parts []states.Part
+	for _, row := range p.Rows {
+		parts = append(parts, states.PartsOf(row.ID, row.LackedBy)...)
+	}
+	return encodeParts(states.SortedParts(parts))
+}
+
 // listAction is an action on the events of a list.
 type listAction struct {
 	Text string

@@ -43,5 +43,5 @@ func actionQuery(r *http.Request) (url.Values, error) {
 	if err != nil {
 		return nil, &pageError{http.StatusBadRequest, "Invalid link", "Its parameters cannot be read: " + err.Error() + "."}
 	}
-	return v, checkActionParams(v, "id")
+	return v, checkActionParams(v, "id", shownParam)
 }

@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/outbox/outbox/internal/lib/words"
@@ -15,25 +14,9 @@ import (
 const repeatedWrites = "Handlers run again and repeat their writes, such as booking a payment or sending an email. " +
 	"This includes transactional handlers."
 
-// recipient is a subscriber that a resend will reach.
-type recipient struct{ Name, Events string }
-
-// recipientsOf counts the events of each subscriber in parts, sorted by name.
-func recipientsOf(parts []states.Part) (recipients []recipient) {
-	events := make(map[string]int64)
-	for _, part := range parts {
-		events[part.Subscriber]++
-	}
-	for _, name := range slices.Sorted(maps.Keys(events)) {
-		recipients = append(recipients, recipient{name, words.Quantity(events[name], "event")})
-	}
-	return recipients
-}
-
-// askResend names every subscriber in parts, however many there are. skipped counts the selected
-// events that nobody will get.
-func (p *confirmPage) askResend(o actionObject, parts []states.Part, skipped int) {
-	p.Recipients = recipientsOf(parts)
+// askResend asks whether to resend the events to p.Recipients. skipped counts the selected events
+// that nobody will get.
+func (p *confirmPage) askResend(o actionObject, skipped int) {
 	to := p.Recipients[0].Name
 	if len(p.Recipients) > 1 {
 		to = words.Quantity(int64(len(p.Recipients)), "subscriber")

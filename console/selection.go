@@ -49,7 +49,12 @@ func (c *Console) choose(ctx context.Context, verb inspect.Verb, v url.Values) (
 	if err != nil {
 		return selection{}, err
 	}
-	s := selection{parts: parts, about: "chosen one by one", command: "outbox events " + string(verb)}
+	s := selection{about: "chosen one by one"}
+	s.parts, err = keepShown(parts, v)
+	if err != nil || len(s.parts) < len(parts) {
+		return s, err // The command would take the other deliveries too.
+	}
+	s.command = "outbox events " + string(verb)
 	for _, id := range eventIDs(parts) {
 		s.command += " " + strconv.FormatInt(id, 10)
 	}
@@ -110,6 +115,22 @@ func (c *Console) chooseByError(ctx context.Context, verb inspect.Verb, v url.Va
 		s.limitedTo = "newest"
 	}
 	return s, nil
+}
+
+// shownParam lists the deliveries that a page has shown, as [encodeParts] does. An event's id alone
+// would also select those that a filter has hidden, or that have failed since.
+const shownParam = "shown"
+
+// keepShown returns those of parts that the [shownParam] of v lists, or all if v has none.
+func keepShown(parts []states.Part, v url.Values) ([]states.Part, error) {
+	if !v.Has(shownParam) {
+		return parts, nil
+	}
+	shown, err := decodeParts(v[shownParam])
+	if err != nil {
+		return nil, errInvalidForm
+	}
+	return slices.DeleteFunc(slices.Clone(parts), func(part states.Part) bool { return !slices.Contains(shown, part) }), nil
 }
 
 // partsByID returns the deliveries of the given events to which verb applies. If subscriber is not

@@ -2,7 +2,10 @@ package console
 
 import (
 	"context"
+	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 
 	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/words"
@@ -51,11 +54,31 @@ func (c *Console) skippedByFilter(ctx context.Context, f inspect.Filter) (string
 	return "The retry skips " + states.Number{N: int64(n), AtLeast: !complete}.Of("withdrawn event") + "." + howToGetBack, nil
 }
 
+// withdrawnField is the number of withdrawn deliveries that a form means to send.
+const withdrawnField = "withdrawn"
+
 // warnOfWithdrawn warns if the operator has picked deliveries that are withdrawn.
 func (c *Console) warnOfWithdrawn(ctx context.Context, parts []states.Part, p *confirmPage) error {
 	withdrawn, err := inspect.FindWithdrawals(ctx, c.cfg.DB, parts)
+	p.Form.Set(withdrawnField, strconv.Itoa(len(withdrawn)))
 	if len(withdrawn) > 0 {
-		p.Warnings = append(p.Warnings, "This sends "+words.Quantity(int64(len(withdrawn)), "event")+" that an operator has withdrawn.")
+		p.Warnings = append(p.Warnings, "This sends "+words.Quantity(int64(len(withdrawn)), "delivery")+" that an operator has withdrawn.")
+	}
+	return err
+}
+
+// checkWithdrawn rejects a form if more of its parts are withdrawn than when its page was shown.
+func (c *Console) checkWithdrawn(ctx context.Context, form url.Values, parts []states.Part) error {
+	if !form.Has(withdrawnField) {
+		return nil
+	}
+	known, err := strconv.Atoi(form.Get(withdrawnField))
+	if err != nil {
+		return errInvalidForm
+	}
+	withdrawn, err := inspect.FindWithdrawals(ctx, c.cfg.DB, parts)
+	if len(withdrawn) > known {
+		return &pageError{http.StatusConflict, errChanged.title, "An operator has withdrawn some of these deliveries. " + nothingChanged}
 	}
 	return err
 }
