@@ -28,6 +28,7 @@ type eventsPage struct {
 	Types       []string     // the options of the type menu
 	Age         string       // the selected value of the "Committed" menu
 	Ages        []menuOption // the options of that menu
+	OlderThan   string       // a condition that only a link can set
 	FilterError string
 
 	Subscribers []string // the options of the subscriber menu
@@ -113,9 +114,9 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 	f, filterErr := parseListFilter(v)
 	p := &eventsPage{
 		layout:           layout{Title: "Events", Section: "Events", Now: time.Now().UTC()},
-		Tabs:             tabsOf(o),
 		Filter:           f,
-		Age:              v.Get("newer-than"),
+		Age:              filterParams(f).Get("newer-than"),
+		OlderThan:        filterParams(f).Get("older-than"),
 		Query:            search,
 		SelectionActions: listActions[f.State],
 		ListQuery:        listQuery(v).Encode(),
@@ -127,6 +128,7 @@ func (c *Console) showList(w http.ResponseWriter, r *http.Request, v url.Values)
 	if p.Conflict != "" {
 		p.SelectionActions = nil
 	}
+	p.fillTabs(o, v)
 	p.fillMenus(o)
 	if n, err := strconv.ParseInt(v.Get("discarded"), 10, 64); err == nil {
 		p.Notice = words.Quantity(n, "dead letter") + " discarded. The copies are in the table events.outbox_discarded."
@@ -199,7 +201,7 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *status.Overview, v url
 		page.Newest = !newest
 		backwards = true
 	}
-	list, err := inspect.List(r.Context(), c.cfg.DB, p.Filter, page)
+	list, err := c.listEvents(r.Context(), p.Filter, page)
 	if err != nil {
 		return err
 	}
@@ -243,7 +245,7 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *status.Overview, v url
 	}
 	p.offerBulk()
 	if len(p.Rows) == 0 {
-		p.explainEmpty(list.Next != nil)
+		p.explainEmpty(page.After != nil)
 	}
 	return nil
 }
@@ -274,7 +276,7 @@ func (p *eventsPage) count(r *http.Request, c *Console, complete bool) error {
 	n := len(p.Rows)
 	if !complete {
 		var err error
-		n, complete, err = inspect.Count(r.Context(), c.cfg.DB, p.Filter, status.ProblemsAtMost)
+		n, complete, err = c.countEvents(r.Context(), p.Filter, status.ProblemsAtMost)
 		if err != nil {
 			return err
 		}
@@ -309,12 +311,10 @@ func (p *eventsPage) countTab(r *http.Request, c *Console, n int, complete bool)
 		p.Tabs[selected].Count = ""
 	}
 	noun := map[states.State]string{states.Retrying: "retry", states.Dead: "dead letter", states.InWithdrawal: "dead letter"}[p.Filter.State]
-	if noun == "" || !complete {
+	if noun == "" || n == 0 || !complete {
 		return nil
 	}
-	f := p.Filter
-	f.IncludeWithdrawn = true
-	parts, err := inspect.FindOldest(r.Context(), c.cfg.DB, f, n)
+	parts, err := inspect.FindOldest(r.Context(), c.cfg.DB, p.Filter, n)
 	if len(parts) > n {
 		p.Tabs[selected].Count = words.Count(int64(len(parts)))
 		p.Match += ", with " + words.Quantity(int64(len(parts)), noun) + " among the subscribers"
@@ -366,16 +366,19 @@ func (p *eventsPage) offerBulk() {
 	}
 }
 
-// explainEmpty fills in the message for a list without rows. more is true if the scan stopped at
-// its limit, so that further events may match.
-func (p *eventsPage) explainEmpty(more bool) {
+// explainEmpty fills in the message for a page without rows. paged is true unless it is the first.
+func (p *eventsPage) explainEmpty(paged bool) {
 	everywhere := filterParams(p.Filter)
 	everywhere.Set("state", string(states.All))
 	switch {
-	case more:
+	case p.NextHref != "": // The scan has stopped at its limit.
 		p.EmptyTitle = "Nothing found so far"
 		p.EmptyText = "Searched " + words.Count(inspect.LookAtMost) + " events."
 		p.EmptyButtons = []button{{Text: "Search further back", Href: p.NextHref}}
+	case paged:
+		p.EmptyTitle = "No more events"
+		p.EmptyText = "Other pages of this list may have some."
+		p.EmptyButtons = []button{{Text: "First page", Href: "events?" + p.ListQuery}}
 	case p.Filtered:
 		p.EmptyTitle = "Nothing matches"
 		p.EmptyText = "There are no " + p.Filter.String() + "."
@@ -458,18 +461,29 @@ func viewRow(e states.Event, o *status.Overview, now time.Time) eventRow {
 	return v
 }
 
-func tabsOf(o *status.Overview) []tab {
-	tabs := []tab{{Name: "All", Href: "events", State: states.All}}
-	for _, t := range backlogOf(o) {
-		if t.None {
-			t.Count = ""
+// fillTabs adds a tab for each state, which keeps the filter, the search and the order in v. Only
+// an unfiltered list has counts, because they refer to the whole outbox.
+func (p *eventsPage) fillTabs(o *status.Overview, v url.Values) {
+	add := func(name string, state states.State, n states.Number) {
+		q := listQuery(v)
+		q.Set("state", string(state))
+		if state == states.Published {
+			q.Del("subscriber") // That filter selects undelivered events.
 		}
-		tabs = append(tabs, tab{Name: t.Name, Count: t.Count, Href: t.Href, State: t.State})
+		t := tab{Name: name, Href: "events?" + q.Encode(), State: state}
+		if !p.Filtered && n != (states.Number{}) {
+			t.Count = n.String()
+		}
+		p.Tabs = append(p.Tabs, t)
 	}
-	if n := o.Number(states.InWithdrawal); n.N > 0 {
-		tabs = append(tabs, tab{Name: "Withdrawn", Count: n.String(), Href: "events?state=withdrawn", State: states.InWithdrawal})
+	add("All", states.All, states.Number{})
+	for _, state := range []states.State{states.Pending, states.Held, states.Retrying, states.Dead} {
+		add(stateLabel(state), state, countOf(o, state))
 	}
-	return append(tabs, tab{Name: "Published", Href: "events?state=published", State: states.Published})
+	if n := countOf(o, states.InWithdrawal); n.N > 0 || p.Filter.State == states.InWithdrawal {
+		add("Withdrawn", states.InWithdrawal, n)
+	}
+	add("Published", states.Published, states.Number{})
 }
 
 // redirect responds with 303 See Other. Unlike http.Redirect it keeps the URL relative, so that the

@@ -15,6 +15,9 @@ import (
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
+// zeroUnits shortens a formatted duration, such as 1h0m0s to 1h.
+var zeroUnits = strings.NewReplacer("h0m0s", "h", "m0s", "m")
+
 // filterParams encodes f as query parameters, which are named after the flags of `outbox events
 // list`.
 func filterParams(f inspect.Filter) url.Values {
@@ -31,7 +34,7 @@ func filterParams(f inspect.Filter) url.Values {
 	set("error-contains", f.ErrorContains)
 	for name, d := range map[string]time.Duration{"older-than": f.OlderThan, "newer-than": f.NewerThan} {
 		if d > 0 {
-			set(name, d.String())
+			set(name, zeroUnits.Replace(d.String()))
 		}
 	}
 	return v

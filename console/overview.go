@@ -205,9 +205,17 @@ func viewProblem(q status.Problem) problemView {
 
 func eventLink(id int64) string { return fmt.Sprintf("event?id=%d", id) }
 
+// countOf returns the number of deliveries that the list of a state has.
+func countOf(o *status.Overview, state states.State) states.Number {
+	if state == states.Dead {
+		return lessWithdrawn(o.Number(state), o.Withdrawn)
+	}
+	return o.Number(state)
+}
+
 func backlogOf(o *status.Overview) []tile {
 	newTile := func(state states.State, note string) tile {
-		n := o.Number(state)
+		n := countOf(o, state)
 		if n.N == 0 {
 			note = ""
 		}
@@ -332,6 +340,9 @@ func viewGroup(g status.Group, now time.Time) groupRow {
 		Note:   stateWording.Replace(state),
 		Oldest: "–",
 		Holds:  cmp.Or(strings.Join(g.HoldsBack(), ", "), "nothing"),
+	}
+	for _, s := range g.Subscribers {
+		v.Dead = lessWithdrawn(v.Dead, s.Withdrawn)
 	}
 	if g.OldestAt != nil {
 		v.Oldest = words.Duration(now.Sub(*g.OldestAt))

@@ -100,7 +100,8 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 		return err
 	}
 	if len(skipped) > 0 {
-		p.Effects = append(p.Effects, "The replay skips "+words.Quantity(int64(len(skipped)), "withdrawn event")+"."+howToGetBack)
+		p.Effects = append(p.Effects, "The replay skips "+words.Quantity(int64(len(skipped)), "withdrawn or discarded event")+
+			". To send those too, retry or resend them on their own pages, or use the command that their withdrawal has printed.")
 	}
 	if s.PausedAt != nil {
 		p.Effects = append(p.Effects, s.Name+" is paused, so the events wait until an operator resumes it.")

@@ -92,6 +92,9 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *status.Overview, v u
 	if err != nil {
 		return 0, err
 	}
+	if p.Filter.State == states.Dead {
+		found.Events = dropWithdrawn(found.Events)
+	}
 	var ids []int64
 	for _, e := range found.Events {
 		ids = append(ids, e.ID)
@@ -100,7 +103,6 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *status.Overview, v u
 	if restricted {
 		c.cfg.Log.Info().Str("by", c.cfg.User(r)).Int64("searched", found.Searched).Ints64("event_ids", ids).Msg("payload_searched")
 	}
-	p.keepSearchInTabs(restricted)
 	p.describeStep(found, page.After != nil, searchLink(p.Filter, p.Query, restricted))
 	if len(p.Rows) > 0 {
 		return http.StatusOK, nil
@@ -143,20 +145,6 @@ func (p *eventsPage) describeStep(found inspect.SearchResult, continued bool, st
 	}
 	p.EmptyText = p.Shown
 	p.EmptyButtons = p.Steps
-}
-
-// keepSearchInTabs makes each tab repeat the search for its state. It removes the tabs' counts,
-// which refer to the whole outbox.
-func (p *eventsPage) keepSearchInTabs(consented bool) {
-	for i := range p.Tabs {
-		f := p.Filter
-		f.State = p.Tabs[i].State
-		if f.State == states.Published {
-			f.Subscriber = ""
-		}
-		p.Tabs[i].Href = searchLink(f, p.Query, consented)
-		p.Tabs[i].Count = ""
-	}
 }
 
 // offerAsCorrelationID adds a button that repeats a PATH=VALUE search from the search box as a

@@ -25,7 +25,7 @@ type selection struct {
 	limitedTo string // "oldest" or "newest" if a limit may have cut off further matches
 	about     string // a description of the selection, for the audit record
 	command   string // the equivalent CLI command
-	skipped   string // a sentence about the withdrawn matches that a retry leaves out
+	skipped   string // a sentence about the withdrawn matches that a filter leaves out
 }
 
 // statesFor lists the delivery states to which each action applies.
@@ -75,7 +75,6 @@ func (c *Console) chooseByFilter(ctx context.Context, verb inspect.Verb, v url.V
 			text:   "Select them one by one.",
 		}
 	}
-	f.IncludeWithdrawn = verb == inspect.VerbDiscard
 	parts, err := inspect.FindOldest(ctx, c.cfg.DB, f, maxActionParts)
 	if err != nil {
 		return selection{}, err
@@ -84,8 +83,8 @@ func (c *Console) chooseByFilter(ctx context.Context, verb inspect.Verb, v url.V
 	if len(s.parts) == maxActionParts {
 		s.limitedTo = "oldest"
 	}
-	if verb == inspect.VerbRetry && f.State == states.Dead {
-		s.skipped, err = c.skippedByFilter(ctx, f)
+	if f.State == states.Dead {
+		s.skipped, err = c.skippedByFilter(ctx, verb, f)
 	}
 	if discardsWithdrawn {
 		return s, nil // No command has this filter.

@@ -64,6 +64,10 @@ func (c *Console) showSubscriber(w http.ResponseWriter, r *http.Request) error {
 		p.Warning = o.Headline + ". " + o.Summary
 	}
 	for _, problem := range o.Problems {
+		if problem.Kind == status.ProblemWithdrawn { // It counts those of all subscribers.
+			problem.Title = states.Number{N: s.Withdrawn, AtLeast: s.DeadNumber().AtLeast}.Of("withdrawn event")
+			problem.Filter.Subscriber = s.Name
+		}
 		if concerns(problem, s) {
 			p.Problems = append(p.Problems, viewProblem(problem))
 		}
@@ -88,6 +92,8 @@ func concerns(p status.Problem, s *status.SubscriberStatus) bool {
 	switch p.Kind {
 	case status.ProblemFailing, status.ProblemDead:
 		return false // These sum up several subscribers. The page lists its own failures.
+	case status.ProblemWithdrawn:
+		return s.Withdrawn > 0
 	case status.ProblemDown, status.ProblemDiffering, status.ProblemStuck, status.ProblemAwaited,
 		status.ProblemMarks, status.ProblemWorker, status.ProblemDegraded:
 		return p.Group == s.Group // An empty name means the unnamed group here.
@@ -114,7 +120,7 @@ func subscriberBacklog(s *status.SubscriberStatus, now time.Time) []tile {
 		lag,
 		age,
 		countTile("Retrying", s.Name, states.Retrying, s.Failures(states.Retrying), "retried automatically"),
-		countTile("Dead", s.Name, states.Dead, s.Failures(states.Dead), "to retry or discard"),
+		countTile("Dead", s.Name, states.Dead, lessWithdrawn(s.Failures(states.Dead), s.Withdrawn), "to retry or discard"),
 	}
 }
 

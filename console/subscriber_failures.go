@@ -41,6 +41,9 @@ func (c *Console) failureTables(ctx context.Context, s *status.SubscriberStatus)
 		if err != nil {
 			return nil, err
 		}
+		if len(classes) == 0 && complete {
+			continue // All are withdrawn.
+		}
 		table := failureTable{State: state, All: deliveriesLink(s.Name, state)}
 		for _, class := range classes[:min(maxErrorClasses, len(classes))] {
 			row := failureRow{

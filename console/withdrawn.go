@@ -40,18 +40,16 @@ func failuresFirst(all []states.Delivery) []states.Delivery {
 	return append(others, withdrawn...)
 }
 
-// howToGetBack follows a sentence that counts skipped events.
-const howToGetBack = " To get those back, select them one by one, or use the command that their withdrawal has printed."
-
 // skippedByFilter returns a sentence that counts the withdrawn matches of f, or "" if there are
 // none.
-func (c *Console) skippedByFilter(ctx context.Context, f inspect.Filter) (string, error) {
+func (c *Console) skippedByFilter(ctx context.Context, verb inspect.Verb, f inspect.Filter) (string, error) {
 	f.State = states.InWithdrawal
 	n, complete, err := inspect.Count(ctx, c.cfg.DB, f, status.ProblemsAtMost)
 	if err != nil || n == 0 {
 		return "", err
 	}
-	return "The retry skips " + states.Number{N: int64(n), AtLeast: !complete}.Of("withdrawn event") + "." + howToGetBack, nil
+	return "The " + string(verb) + " skips " + states.Number{N: int64(n), AtLeast: !complete}.Of("withdrawn event") +
+		". To " + string(verb) + " those too, select them in the tab Withdrawn.", nil
 }
 
 // withdrawnField is the number of withdrawn deliveries that a form means to send.

@@ -29,7 +29,7 @@ func TestWithdrawnEvents(t *testing.T) {
 	wantNumbers(t, element(t, overview, problemOf(status.ProblemDead)), "<h2", "1")
 	wantNumbers(t, element(t, overview, problemOf(status.ProblemWithdrawn)), "<h2", "2")
 	wantIn(t, s.shows(t, "event?id=3", `class="state withdrawn"`), `class="answer"`, " bo")
-	wantIn(t, s.shows(t, "events?state=dead", "events?state=withdrawn"), `class="why"`, " bo")
+	wantIn(t, s.shows(t, linkTo(t, s.shows(t, "events?state=dead"), "state=withdrawn")), `class="why"`, " bo")
 	for _, path := range []string{"confirm?do=retry&state=dead", "confirm?do=replay&subscriber=mail&since=1h"} {
 		page := s.shows(t, path)
 		wantNumbers(t, page, submitButton, "1")
