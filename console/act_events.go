@@ -84,14 +84,14 @@ func (c *Console) discard(ctx context.Context, s submission, parts []states.Part
 			return "", err
 		}
 	}
-	discarded, err := actions.Discard(pgsession.WithOwnCallbacks(ctx), c.cfg.DB, parts, admin.CopyTable(admin.Discarded), s.order)
+	deleted, err := actions.Discard(pgsession.WithOwnCallbacks(ctx), c.cfg.DB, parts, admin.CopyTable(admin.Discarded), s.order)
 	if err != nil {
-		return "", explainInterruption(err, discarded)
+		return "", explainInterruption(err, deleted)
 	}
-	if discarded == 0 {
+	if deleted == 0 {
 		return "", errChanged
 	}
-	return deadLettersLink(s.form) + "&discarded=" + strconv.Itoa(discarded), nil
+	return deadLettersLink(s.form) + "&discarded=" + strconv.Itoa(deleted), nil
 }
 
 // explainInterruption converts err to a [pageError] if the action had already changed deliveries.

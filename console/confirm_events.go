@@ -55,7 +55,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	if len(oldest) == 0 {
 		return inspect.ErrNotFound
 	}
-	o, err := c.overview.get(ctx, c.cfg.DB, longMaxAge)
+	o, err := c.overview.get(ctx, c.cfg.DB, shortMaxAge)
 	if err != nil {
 		return err
 	}
@@ -76,6 +76,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 		if err != nil {
 			return err
 		}
+		p.warnOfPauses(o, chosen.parts)
 		err = c.warnOfUnserved(ctx, chosen.parts, p)
 		if err != nil {
 			return err
@@ -191,12 +192,8 @@ func (o actionObject) phrase() string {
 func (p *confirmPage) askRetry(o actionObject) {
 	p.Question = "Retry " + o.phrase() + " now?"
 	p.Button = "Retry " + words.Quantity(o.count, "event")
-	when := "immediately"
-	if len(p.Pauses) > 0 {
-		when = "as soon as no pause delays it"
-	}
 	p.Effects = []string{
-		"Each event is retried " + when + ", which uses one attempt.",
+		"Each event is retried as soon as its subscriber can take it, which uses one attempt.",
 		"The events of each aggregate are delivered in order, followed by the events that are held behind them.",
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/delivery"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/status"
@@ -108,6 +109,9 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	p.ShownState = shownState(d.Event)
+	if isDiscarded(d) {
+		p.ShownState = discarded
+	}
 	p.summarise()
 	p.listSubscribers()
 	p.offerForAll()
@@ -117,17 +121,27 @@ func (c *Console) showEvent(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, "event", http.StatusOK, p)
 }
 
+// discarded heads an event that is published only because an operator has discarded it.
+const discarded states.State = "discarded"
+
+// isDiscarded reports whether the event was discarded, and no subscriber has received it.
+func isDiscarded(d *inspect.Detail) bool {
+	isDiscard := func(a inspect.Action) bool { return a.Verb == inspect.VerbDiscard }
+	mayHaveIt := func(o delivery.Outcome) bool { return o.Answer == delivery.Delivered || o.Answer == delivery.Unknown }
+	return d.State == states.Published && slices.ContainsFunc(d.Actions, isDiscard) && !slices.ContainsFunc(d.Outcomes, mayHaveIt)
+}
+
 // summarise fills in the header's sentence about the event's state and the events that it blocks.
 func (p *eventPage) summarise() {
 	d := p.Detail
 	var inEventState, blockedSubscribers []string
-	for _, delivery := range d.LackedBy {
-		if delivery.LaterWaiting > 0 { // The subscribers' counts overlap, so they are not summed.
-			p.Waiting.N = max(p.Waiting.N, delivery.LaterWaiting)
-			blockedSubscribers = append(blockedSubscribers, delivery.Subscriber)
+	for _, l := range d.LackedBy {
+		if l.LaterWaiting > 0 { // The subscribers' counts overlap, so they are not summed.
+			p.Waiting.N = max(p.Waiting.N, l.LaterWaiting)
+			blockedSubscribers = append(blockedSubscribers, l.Subscriber)
 		}
-		if delivery.Subscriber != "" && delivery.Standing() == d.State {
-			inEventState = append(inEventState, delivery.Subscriber)
+		if l.Subscriber != "" && l.Standing() == d.State {
+			inEventState = append(inEventState, l.Subscriber)
 		}
 	}
 	p.Waiting.AtLeast = d.LaterAtLeast
@@ -307,8 +321,9 @@ func (p *eventPage) nextAttempt(subscriber string, at time.Time) timelineStep {
 func (p *eventPage) listNeighbours(a inspect.Around) {
 	view := func(e states.Event, depth int) neighbour {
 		n := neighbour{Event: e, At: clockTime(e.OccurredAt, p.Now), Depth: depth}
-		n.State = shownState(e)
+		n.State = p.ShownState
 		if e.ID != p.ID {
+			n.State = shownState(e)
 			n.Href = eventLink(e.ID)
 		}
 		return n

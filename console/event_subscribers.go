@@ -81,9 +81,11 @@ func (p *eventPage) listSubscribers() {
 			row.Note = p.progressOf(o)
 		}
 		if o.Withdrawal != nil {
+			row.Note = "by " + o.Withdrawal.By + ", action " + o.Withdrawal.Action.String()
+		}
+		if o.Withdrawal != nil && o.Answer != delivery.Discarded {
 			row.Icon = string(states.InWithdrawal)
 			row.Answer = stateLabel(states.InWithdrawal)
-			row.Note = "by " + o.Withdrawal.By + ", action " + o.Withdrawal.Action.String()
 		}
 		switch {
 		case o.Withdrawal != nil && o.Failed():

@@ -144,3 +144,11 @@ func TestBackticksOfUsersStayText(t *testing.T) {
 		s.shows(t, path, "`Paid`&lt;b&gt;", "see `outbox status`&lt;b&gt;")
 	}
 }
+
+func TestDiscardedEventIsNotHeadedPublished(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.addDeadForTwo(t)
+	s.submit(t, hidden(s.shows(t, "confirm?do=discard&id=1")))
+	wantAbsent(t, s.shows(t, "event?id=1", `class="state discarded"`), "icon published")
+}

@@ -3,10 +3,13 @@ package console
 import (
 	"context"
 	"net/url"
+	"slices"
 
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/operate/status"
 )
 
 // confirmPause fills in the confirmation page for pausing or resuming a subscriber.
@@ -47,4 +50,18 @@ func (c *Console) setPaused(ctx context.Context, s submission) (actionResult, er
 	}
 	_, err := actions.Pause(ctx, c.cfg.DB, s.subscriber, s.order)
 	return result, err
+}
+
+// warnOfPauses adds a warning for each subscriber of parts that an operator has paused. It leaves
+// out those that p.Pauses explains already.
+func (p *confirmPage) warnOfPauses(o *status.Overview, parts []states.Part) {
+	for _, s := range o.Subscribers {
+		isDelayed := func(part states.Part) bool {
+			return part.Subscriber == s.Name || part.Subscriber == "" && s.Group == ""
+		}
+		isExplained := func(pause status.ReceiverPause) bool { return pause.Subscriber == s.Name }
+		if s.PausedAt != nil && slices.ContainsFunc(parts, isDelayed) && !slices.ContainsFunc(p.Pauses, isExplained) {
+			p.Warnings = append(p.Warnings, s.Name+" is paused: its events wait until an operator resumes it.")
+		}
+	}
 }

@@ -1,8 +1,10 @@
 package console
 
 import (
+	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -45,8 +47,7 @@ func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 	if progress.Left > 0 {
 		p.RefreshSeconds = 1
 		p.Lead += " It continues if you leave this page."
-		p.Pauses, err = status.ReceiverPausesOfAction(r.Context(), c.cfg.DB, id)
-		if err != nil {
+		if err := c.explainWait(r.Context(), id, p); err != nil {
 			return err
 		}
 	}
@@ -58,6 +59,21 @@ func (c *Console) showAction(w http.ResponseWriter, r *http.Request) error {
 		p.More = words.Count(more) + " more"
 	}
 	return c.render(w, "confirm", http.StatusOK, p)
+}
+
+// explainWait names the pauses that delay the deliveries of an action.
+func (c *Console) explainWait(ctx context.Context, action uuid.UUID, p *confirmPage) (err error) {
+	p.Pauses, err = status.ReceiverPausesOfAction(ctx, c.cfg.DB, action)
+	if err != nil {
+		return err
+	}
+	o, err := c.overview.get(ctx, c.cfg.DB, shortMaxAge)
+	if err != nil || !slices.ContainsFunc(o.Subscribers, func(s status.SubscriberStatus) bool { return s.PausedAt != nil }) {
+		return err
+	}
+	parts, err := inspect.PartsOfAction(ctx, c.cfg.DB, action)
+	p.warnOfPauses(o, parts)
+	return err
 }
 
 func progressTitle(progress inspect.Progress) string {

@@ -103,13 +103,11 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 		p.Effects = append(p.Effects, "The replay skips "+words.Quantity(int64(len(skipped)), "withdrawn or discarded event")+
 			". To send those too, retry or resend them on their own pages, or use the command that their withdrawal has printed.")
 	}
-	if s.PausedAt != nil {
-		p.Effects = append(p.Effects, s.Name+" is paused, so the events wait until an operator resumes it.")
-	}
 	p.Pauses, err = status.FindReceiverPauses(ctx, c.cfg.DB, states.Part{Subscriber: s.Name})
 	if err != nil {
 		return err
 	}
+	p.warnOfPauses(o, []states.Part{{Subscriber: s.Name}})
 	p.CLICommand = command
 	p.CountToType = strconv.FormatInt(size.Events, 10)
 	p.Form.Set("events", p.CountToType)

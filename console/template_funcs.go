@@ -42,6 +42,7 @@ var stateLabels = map[states.State]string{
 	states.Dead:         "Dead",
 	states.Published:    "Published",
 	states.InWithdrawal: "Withdrawn",
+	discarded:           "Discarded",
 }
 
 func stateLabel(s states.State) string { return stateLabels[s] }
@@ -112,8 +113,11 @@ var iconShapes = map[string]string{
 // it.
 func icon(state any) template.HTML {
 	name := fmt.Sprint(state)
-	if name == string(states.Waiting) {
+	switch states.State(name) {
+	case states.Waiting:
 		name = string(states.Pending)
+	case discarded:
+		name = string(states.InWithdrawal)
 	}
 	return template.HTML(`<svg class="icon ` + name + `" viewBox="0 0 16 16" aria-hidden="true">` + iconShapes[name] + `</svg>`)
 }
