@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/once"
 )
 
@@ -47,7 +49,7 @@ type submission struct {
 	verb       inspect.Verb
 	subscriber string        // empty for all subscribers
 	order      actions.Order // the audit record: the user, and how the events were chosen
-	actionID   uuid.UUID     // zero if the form has none, as in a script's request
+	actionID   uuid.UUID     // random if the form has none, as in a script's request
 	form       url.Values
 }
 
@@ -59,6 +61,14 @@ func (s submission) checkTyped(count string) error {
 			title:  "The number does not match",
 			text:   nothingChanged + " Go back, and type " + count + ".",
 		}
+	}
+	return nil
+}
+
+// checkTypedEvents is [submission.checkTyped] for the events of parts. One event needs no typing.
+func (s submission) checkTypedEvents(parts []states.Part) error {
+	if count := len(eventIDs(parts)); count > 1 {
+		return s.checkTyped(strconv.Itoa(count))
 	}
 	return nil
 }
@@ -88,6 +98,7 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 		verb:       inspect.Verb(r.PostForm.Get("do")),
 		subscriber: r.PostForm.Get("subscriber"),
 		order:      actions.Order{By: c.cfg.User(r), About: r.PostForm.Get("about")},
+		actionID:   uuid.New(),
 		form:       r.PostForm,
 	}
 	if s.form.Has(actionIDField) {
@@ -121,7 +132,7 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 
 func (c *Console) perform(ctx context.Context, s submission) (actionResult, error) {
 	switch s.verb {
-	case inspect.VerbRetry, inspect.VerbResend, inspect.VerbPass, inspect.VerbDiscard:
+	case inspect.VerbRetry, inspect.VerbResend, inspect.VerbPass, inspect.VerbDiscard, verbWithdraw:
 		return c.actOnEvents(ctx, s)
 	case inspect.VerbPause, inspect.VerbResume:
 		return c.setPaused(ctx, s)

@@ -15,9 +15,9 @@ import (
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
-// actOnEvents retries, resends, dead-letters ("pass") or discards the deliveries that a form lists.
-// A delivery, or [states.Part], is one event for one subscriber. A confirmation page posts the
-// deliveries in "part" fields, while a button on an event's page posts only the event's "id".
+// actOnEvents retries, resends, dead-letters ("pass"), withdraws or discards the deliveries that a
+// form lists. A confirmation page posts them in "part" fields, while a button on an event's page
+// posts the event's "id".
 func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, error) {
 	parts, err := decodeParts(s.form["part"])
 	if err != nil {
@@ -49,6 +49,8 @@ func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, 
 		result.next, err = c.resend(ctx, s, parts)
 	case inspect.VerbPass:
 		result.next, err = c.pass(ctx, s, parts)
+	case verbWithdraw:
+		result.next, err = c.withdraw(ctx, s, parts)
 	case inspect.VerbDiscard:
 		result.next, err = c.discard(ctx, s, parts)
 	}
@@ -75,14 +77,12 @@ func (c *Console) pass(ctx context.Context, s submission, parts []states.Part) (
 	if err != nil {
 		return "", explainInterruption(err, passed)
 	}
-	return pageAfter(parts, passed, deadLettersLink(s.form))
+	return pageAfter(parts, passed, withdrawalLink(actions.Withdrawn{Action: s.actionID, Parts: passed}, s.form))
 }
 
 func (c *Console) discard(ctx context.Context, s submission, parts []states.Part) (next string, err error) {
-	if count := len(eventIDs(parts)); count > 1 {
-		if err := s.checkTyped(strconv.Itoa(count)); err != nil {
-			return "", err
-		}
+	if err := s.checkTypedEvents(parts); err != nil {
+		return "", err
 	}
 	deleted, err := actions.Discard(pgsession.WithOwnCallbacks(ctx), c.cfg.DB, parts, admin.CopyTable(admin.Discarded), s.order)
 	if err != nil {
@@ -99,6 +99,10 @@ func explainInterruption(err error, changed int) error {
 	if changed == 0 {
 		return err
 	}
+	return interruption(err, changed)
+}
+
+func interruption(err error, changed int) *pageError {
 	text := "It had changed " + words.Quantity(int64(changed), "delivery") + ". Start a new action for the rest. " +
 		"The cause was: " + errtext.OneLine(err.Error())
 	return &pageError{http.StatusServiceUnavailable, "The action was interrupted", text}

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
@@ -50,9 +51,6 @@ func recordedID(formID uuid.UUID, v url.Values) uuid.UUID {
 // performOnce runs an action, or returns [once.ErrRepeated] if another submission of the same form
 // has changed anything.
 func (c *Console) performOnce(ctx context.Context, s submission) (actionResult, error) {
-	if s.actionID == uuid.Nil {
-		return c.perform(ctx, s)
-	}
 	if err := once.Check(ctx, c.queries(), s.actionID); err != nil {
 		return actionResult{}, err
 	}
@@ -93,10 +91,12 @@ func (c *Console) showRepeated(ctx context.Context, w http.ResponseWriter, statu
 			"If you selected more, it is still running, or it was interrupted, or their state had changed."}
 	}
 
-	switch inspect.Verb(first.Verb) {
+	switch inspect.Verb(v.Get("do")) {
 	case inspect.VerbRetry, inspect.VerbResend:
 		p.Back = progressLink(id, subscriber)
-	case inspect.VerbPass, inspect.VerbDiscard:
+	case inspect.VerbPass, verbWithdraw:
+		p.Back = withdrawalLink(actions.Withdrawn{Action: id}, v)
+	case inspect.VerbDiscard:
 		p.Back = deadLettersLink(v)
 	case inspect.VerbCancel:
 		p.Back = "scheduled"

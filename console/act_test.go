@@ -126,10 +126,13 @@ func TestConfirmationWarnsOfASharedFailure(t *testing.T) {
 	wantIn(t, s.shows(t, "confirm?do=discard&id=1&subscriber=mail"), warning, "mail, sms")
 }
 
-func TestPassOfSeveralEventsLeadsToTheDeadLetters(t *testing.T) {
+func TestPassOfSeveralEventsSaysHowToGetThemBack(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
 	s.add(t, "Paid", retrying)
 	s.add(t, "Paid", retrying)
-	s.submit(t, hidden(s.shows(t, "confirm?do=pass&state=retrying")), "event?id=1", "event?id=2")
+	result := s.submit(t, hidden(s.shows(t, "confirm?do=pass&state=retrying")))
+	wantNumbers(t, result, heading, "2")
+	s.wantRow(t, "SELECT count(*) FROM events.outbox WHERE next_retry_at = 'infinity'", "2")
+	s.wantRow(t, "SELECT DISTINCT 'outbox dead retry --action ' || id FROM events.outbox_action", undoPattern.FindString(result))
 }

@@ -74,7 +74,7 @@ func TestActionKeepsTheFilterOfItsList(t *testing.T) {
 
 	s.add(t, "Junk", retrying)
 	s.add(t, "Junk", retrying)
-	wantListed(s.submit(t, hidden(s.shows(t, "confirm?do=pass&state=retrying&type=Junk"))), "6", "5", "3")
+	wantWayBack(t, s.submit(t, hidden(s.shows(t, "confirm?do=pass&state=retrying&type=Junk"))), "events?state=withdrawn&type=Junk")
 }
 
 func TestActionReturnsToASearchWithoutRecordingIt(t *testing.T) {

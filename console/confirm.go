@@ -89,7 +89,7 @@ func (c *Console) confirm(w http.ResponseWriter, r *http.Request) error {
 		BackText: "Cancel",
 	}
 	switch inspect.Verb(v.Get("do")) {
-	case inspect.VerbRetry, inspect.VerbResend, inspect.VerbPass, inspect.VerbDiscard:
+	case inspect.VerbRetry, inspect.VerbResend, inspect.VerbPass, inspect.VerbDiscard, verbWithdraw:
 		err = c.confirmEvents(r.Context(), v, p)
 	case inspect.VerbPause, inspect.VerbResume:
 		err = c.confirmPause(r.Context(), v, p)

@@ -23,8 +23,8 @@ import (
 // maxSamples is the number of events that a confirmation page lists.
 const maxSamples = 3
 
-// confirmEvents fills in the confirmation page for retrying, resending, dead-lettering ("pass") or
-// discarding events.
+// confirmEvents fills in the confirmation page for retrying, resending, dead-lettering ("pass"),
+// withdrawing or discarding events.
 func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPage) error {
 	p.Section = "Events"
 	verb := inspect.Verb(v.Get("do"))
@@ -66,7 +66,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	p.CLICommand = chosen.command
 	p.Back = backLink(v, ids[0])
 	count := int64(len(ids))
-	p.countDeliveries(chosen.parts, subscriber)
+	p.countDeliveries(chosen.parts, cmp.Or(subscriber, ownerOfRows(o)))
 	p.listSamples(verb, oldest, chosen.parts, count)
 	p.describeSelection(chosen, count)
 
@@ -92,6 +92,8 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 		p.askDiscard(object)
 	case inspect.VerbPass:
 		p.askPass(object)
+	case verbWithdraw:
+		p.askWithdraw(object)
 	case inspect.VerbResend:
 		p.askResend(object, len(selected)-len(ids))
 	}
@@ -119,11 +121,11 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 type recipient struct{ Name, Deliveries string }
 
 // countDeliveries counts parts by subscriber, however many there are. A part without a subscriber
-// belongs to the chosen one, if any.
-func (p *confirmPage) countDeliveries(parts []states.Part, chosen string) {
+// counts for the name fallback.
+func (p *confirmPage) countDeliveries(parts []states.Part, fallback string) {
 	counts := make(map[string]int64)
 	for _, part := range parts {
-		counts[cmp.Or(part.Subscriber, chosen, "the unnamed group, or no subscriber")]++
+		counts[cmp.Or(part.Subscriber, fallback)]++
 	}
 	p.Deliveries = words.Quantity(int64(len(parts)), "delivery")
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
@@ -158,6 +160,9 @@ func (p *confirmPage) listSamples(verb inspect.Verb, oldest []states.Event, part
 func (p *confirmPage) describeSelection(chosen selection, count int64) {
 	if !chosen.byFilter {
 		return
+	}
+	if chosen.warning != "" {
+		p.Warnings = append(p.Warnings, chosen.warning)
 	}
 	p.Lead = "All " + chosen.about + ". "
 	if chosen.limitedTo != "" {
@@ -207,22 +212,27 @@ func (p *confirmPage) askDiscard(o actionObject) {
 	p.Effects = []string{
 		"Each event is copied to the table events.outbox_discarded first. " +
 			"To restore one, see " + manual.URL + "recovery.md#putting-an-event-back",
-		"No other event is held behind " + o.them + ".",
+		"A later replay skips " + o.them + ", and no other event is held behind " + o.them + ".",
 	}
-	if o.count > 1 {
-		p.CountToType = strconv.FormatInt(o.count, 10)
+	p.askToType(o.count)
+}
+
+// askToType makes the operator type the number of events, if there are several.
+func (p *confirmPage) askToType(events int64) {
+	if events > 1 {
+		p.CountToType = strconv.FormatInt(events, 10)
 	}
 }
 
 func (p *confirmPage) askPass(o actionObject) {
 	p.Question = "Dead-letter " + o.phrase() + "?"
 	p.Button = "Dead-letter " + words.Quantity(o.count, "event")
-	p.Lead += o.theyAre + " no longer retried, and later events of the same aggregate overtake " + o.them + "."
+	p.Lead += o.theyAre + " withdrawn, and later events of the same aggregate overtake " + o.them + "."
 	p.Warnings = append(p.Warnings, "This breaks the order: "+cmp.Or(o.subscriber, "a subscriber")+" gets the later events without "+o.them+".")
 	p.Effects = []string{
-		"Held events can follow once running handler calls return.",
-		"A handler call that has begun is not interrupted. If it hangs, restart the worker.",
-		"A dead letter stays until an operator retries or discards it. If it is retried, it arrives out of order.",
+		waitsForCalls,
+		"A call that takes longer is not interrupted, and held events wait for it. If it hangs, restart the worker.",
+		staysWithdrawn,
 	}
 }
 
@@ -259,12 +269,7 @@ func (c *Console) warnOfUnserved(ctx context.Context, parts []states.Part, p *co
 // that is stored in the event's own row, rather than per subscriber, applies to the whole unnamed
 // group. That group may have gained subscribers since the failure.
 func (p *confirmPage) describeOthers(o *status.Overview, parts []states.Part) {
-	var unnamed []string
-	for _, s := range o.Subscribers {
-		if s.Group == "" && !s.Missing {
-			unnamed = append(unnamed, s.Name)
-		}
-	}
+	unnamed := unnamedGroup(o)
 	inRow := slices.ContainsFunc(parts, func(part states.Part) bool { return part.Subscriber == "" })
 	switch {
 	case inRow && len(unnamed) > 1:
@@ -273,4 +278,22 @@ func (p *confirmPage) describeOthers(o *status.Overview, parts []states.Part) {
 	case len(o.Subscribers) > 1:
 		p.Effects = append(p.Effects, "Other subscribers are not affected.")
 	}
+}
+
+// unnamedGroup returns the names of that group's subscribers, except the missing ones.
+func unnamedGroup(o *status.Overview) (names []string) {
+	for _, s := range o.Subscribers {
+		if s.Group == "" && !s.Missing {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// ownerOfRows says whom a [states.Part] without a subscriber can stand for.
+func ownerOfRows(o *status.Overview) string {
+	if names := unnamedGroup(o); len(names) == 1 {
+		return names[0] + ", or no subscriber"
+	}
+	return "the unnamed group, or no subscriber"
 }

@@ -56,8 +56,8 @@ type Config struct {
 	// pool is full, that connection is opened outside it. A pool from pgxpool.New2 does not allow
 	// that, so the page then reports only that the pool is full.
 	DB *pgxpool.Pool
-	// Actions lets users retry, resend and discard events, pause subscribers, replay events to
-	// them, and cancel scheduled events. Defaults to false: the console is read-only.
+	// Actions lets users retry, resend, withdraw and discard events, pause subscribers, replay
+	// events to them, and cancel scheduled events. Defaults to false: the console is read-only.
 	Actions bool
 	// Payloads controls whether payloads are shown. Defaults to [PayloadsShown].
 	Payloads Payloads
@@ -231,6 +231,8 @@ func (c *Console) showPage(w http.ResponseWriter, r *http.Request, name string) 
 		return c.showReplay(w, r)
 	case "confirm":
 		return c.confirm(w, r)
+	case "withdrawal":
+		return c.showWithdrawal(w, r)
 	case "action":
 		return c.live.show(w, r, c.showAction)
 	}

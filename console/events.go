@@ -243,6 +243,7 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *status.Overview, v url
 	if err := p.count(r, c, page.After == nil && list.Next == nil); err != nil {
 		return err
 	}
+	p.offerWithdrawal()
 	p.offerBulk()
 	if len(p.Rows) == 0 {
 		p.explainEmpty(page.After != nil)
@@ -359,11 +360,16 @@ func (p *eventsPage) offerBulk() {
 	for _, action := range p.SelectionActions {
 		getsBack := action.Verb == inspect.VerbRetry && p.Filter.State == states.InWithdrawal
 		if action.Verb != inspect.VerbResend && !getsBack {
-			b := filterButton(action.Text+suffix, action.Verb, p.Filter)
-			b.Href += "&" + listParam + "=" + url.QueryEscape(p.ListQuery)
-			p.BulkActions = append(p.BulkActions, b)
+			p.offerOnAll(action.Text+suffix, action.Verb, p.Filter)
 		}
 	}
+}
+
+// offerOnAll adds a button for an action on all matches of f, which leads back to this list.
+func (p *eventsPage) offerOnAll(text string, verb inspect.Verb, f inspect.Filter) {
+	b := filterButton(text, verb, f)
+	b.Href += "&" + listParam + "=" + url.QueryEscape(p.ListQuery)
+	p.BulkActions = append(p.BulkActions, b)
 }
 
 // explainEmpty fills in the message for a page without rows. paged is true unless it is the first.

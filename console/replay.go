@@ -91,6 +91,7 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 		events + " of " + words.Quantity(int64(size.Aggregates), "aggregate") + "."
 	p.Warnings = []string{repeatedWrites + " Those writes cannot be undone from here."}
 	p.Effects = []string{
+		waitsForCalls,
 		"The events of each aggregate are delivered in order. New events of that aggregate wait behind them.",
 		"Events that are delivered before you confirm are replayed too.",
 		"Dead letters stay dead, and archived events are not sent. Other subscribers are not affected.",

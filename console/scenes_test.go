@@ -35,6 +35,7 @@ var scenes = []struct {
 	{"The start of a replay", playReplayStart},
 	{"A running replay", playReplay},
 	{"Withdrawn events", playWithdrawn},
+	{"A withdrawal", playWithdrawal},
 	{"Searches and payloads", playSearch},
 	{"Scheduled events", playScheduled},
 	{"A search for scheduled events", playScheduledSearch},
@@ -242,6 +243,14 @@ func playWithdrawn(t *testing.T, r *transcript) {
 	} {
 		r.get(t, path)
 	}
+}
+
+func playWithdrawal(t *testing.T, r *transcript) {
+	r.addMistake(t)
+	list := r.getPart(t, "events?state=pending&type=Wrong", listHead)
+	form := hidden(r.get(t, linkTo(t, list, "do=withdraw")))
+	form.Set("typed", "2")
+	r.post(t, form)
 }
 
 func playSearch(t *testing.T, r *transcript) {

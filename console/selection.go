@@ -26,6 +26,7 @@ type selection struct {
 	about     string // a description of the selection, for the audit record
 	command   string // the equivalent CLI command
 	skipped   string // a sentence about the withdrawn matches that a filter leaves out
+	warning   string // a sentence about the matches that a withdrawal leaves out
 }
 
 // statesFor lists the delivery states to which each action applies.
@@ -39,6 +40,9 @@ var statesFor = map[inspect.Verb][]states.State{
 // choose resolves the query parameters v to deliveries. It selects by error class or by event ids
 // if v has those parameters, and by filter otherwise.
 func (c *Console) choose(ctx context.Context, verb inspect.Verb, v url.Values) (selection, error) {
+	if verb == verbWithdraw {
+		return c.chooseUndelivered(ctx, v)
+	}
 	if v.Has("error-class") {
 		return c.chooseByError(ctx, verb, v)
 	}

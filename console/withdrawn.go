@@ -40,6 +40,9 @@ func failuresFirst(all []states.Delivery) []states.Delivery {
 	return append(others, withdrawn...)
 }
 
+// staysWithdrawn is an effect of each action that withdraws deliveries.
+const staysWithdrawn = "Each delivery is listed as withdrawn, and every action by filter skips it. If an operator gets it back, it arrives out of order."
+
 // skippedByFilter returns a sentence that counts the withdrawn matches of f, or "" if there are
 // none.
 func (c *Console) skippedByFilter(ctx context.Context, verb inspect.Verb, f inspect.Filter) (string, error) {

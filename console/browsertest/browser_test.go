@@ -184,6 +184,7 @@ func TestScreens(t *testing.T) {
 		"pause": "confirm?do=pause&subscriber=warehouse", "missing": "event?id=4711",
 		"subscriber": "subscriber?name=warehouse", "failures": failures, "replay": "replay?subscriber=search",
 		"scheduled": "scheduled", "reminder": "scheduled?key=remind/1", "resend": "confirm?do=resend&id=1&id=2&id=3",
+		"withdraw": "confirm?do=withdraw&state=unpublished", "withdrawal": "withdrawal?withdrawn=3&action=" + n.merchant.String(),
 	} {
 		t.Run(name, func(t *testing.T) {
 			// The layout is CSS alone, so one load of the page and of axe serves all sizes.
