@@ -104,11 +104,14 @@ func diagnose(ctx context.Context, db *pgxpool.Pool) *diagnosis {
 func (c *Console) showLock(w http.ResponseWriter, r *http.Request, lock status.Problem) {
 	c.cfg.Log.Warn().Str("error", lock.Title).Str("page", r.URL.Path).Msg("console_failed")
 	p := &overviewPage{
-		layout:   layout{Title: lock.Title, RefreshSeconds: 5},
+		layout:   layout{Title: lock.Title},
 		Verdict:  status.Bad,
 		Headline: incident.LockedHeadline,
 		Summary:  incident.LockedSummary,
 		Problems: []problemView{viewProblem(lock)},
+	}
+	if r.Method == http.MethodGet { // A refresh cannot repeat an action.
+		p.RefreshSeconds = 5
 	}
 	_ = c.render(w, "overview", http.StatusServiceUnavailable, p)
 }
