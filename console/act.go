@@ -39,6 +39,12 @@ var (
 		title:  "This request came from another site",
 		text:   nothingChanged + " If it came from this page, a proxy is rewriting the Host header: configure it to forward the original.",
 	}
+	// errFormLost answers a login that has intercepted a form, and then redirects to its target.
+	errFormLost = &pageError{
+		status: http.StatusBadRequest,
+		title:  "The form did not arrive",
+		text:   nothingChanged + " If you had to log in again, go back and repeat the action.",
+	}
 	errInvalidForm = &pageError{http.StatusBadRequest, "The form cannot be read", nothingChanged}
 	errUnknownVerb = &pageError{http.StatusBadRequest, "There is no such action", nothingChanged}
 	errChanged     = &pageError{http.StatusConflict, "The state has changed in the meantime", nothingChanged}
@@ -87,6 +93,9 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 	if !c.cfg.Actions {
 		return errReadOnly
 	}
+	// An action can wait for running handler calls, and so outlast a service's WriteTimeout. A writer
+	// that does not support deadlines keeps that timeout.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(actionTimeout + pageTimeout))
 	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 	if err := r.ParseForm(); err != nil {
 		return errInvalidForm

@@ -2,9 +2,11 @@ package console_test
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 )
 
 // submit posts a form, and fails the test unless the resulting page loads and contains each text in
@@ -135,4 +137,24 @@ func TestPassOfSeveralEventsSaysHowToGetThemBack(t *testing.T) {
 	wantNumbers(t, result, heading, "2")
 	s.wantRow(t, "SELECT count(*) FROM events.outbox WHERE next_retry_at = 'infinity'", "2")
 	s.wantRow(t, "SELECT DISTINCT 'outbox dead retry --action ' || id FROM events.outbox_action", undoPattern.FindString(result))
+}
+
+// deadlineRecorder records the write deadline that a handler sets.
+type deadlineRecorder struct {
+	*httptest.ResponseRecorder
+	deadline time.Time
+}
+
+func (r *deadlineRecorder) SetWriteDeadline(deadline time.Time) error {
+	r.deadline = deadline
+	return nil
+}
+
+func TestActionOverridesTheServersWriteTimeout(t *testing.T) {
+	t.Parallel()
+	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
+	open(t, nil).Config.Handler.ServeHTTP(w, httptest.NewRequest("POST", "/ops/outbox/act", nil))
+	if w.deadline.IsZero() {
+		t.Error("the action has set no deadline")
+	}
 }

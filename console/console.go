@@ -178,8 +178,8 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
 
-	if r.URL.Path == "" { // Add the prefix's trailing slash, which relative links depend on.
-		original, _, _ := strings.Cut(r.RequestURI, "?")
+	// Add the prefix's trailing slash, which relative links depend on.
+	if original, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && !strings.HasSuffix(original, "/") {
 		h.Set("Location", path.Base(original)+"/")
 		w.WriteHeader(http.StatusPermanentRedirect)
 		return
@@ -192,7 +192,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(ctx)
 
 	var err error
-	switch name := strings.TrimPrefix(r.URL.Path, "/"); {
+	switch name := pageName(r); {
 	case r.Method == http.MethodPost && name == "act":
 		err = c.act(w, r)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
@@ -210,6 +210,9 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.showError(w, r, err)
 	}
 }
+
+// pageName returns "" for the overview. A service may have stripped the slash with its prefix.
+func pageName(r *http.Request) string { return strings.TrimPrefix(r.URL.Path, "/") }
 
 func (c *Console) showPage(w http.ResponseWriter, r *http.Request, name string) error {
 	switch name {
@@ -231,6 +234,8 @@ func (c *Console) showPage(w http.ResponseWriter, r *http.Request, name string) 
 		return c.showReplay(w, r)
 	case "confirm":
 		return c.confirm(w, r)
+	case "act":
+		return errFormLost
 	case "withdrawal":
 		return c.showWithdrawal(w, r)
 	case "action":

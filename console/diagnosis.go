@@ -30,7 +30,7 @@ func (c *Console) watchDatabase(ctx context.Context, r *http.Request) (watched c
 	watched, cancel := context.WithCancelCause(ctx)
 	find := func(ctx context.Context) (*incident.Incident, error) {
 		found := c.diagnoses.get(ctx, c.cfg.DB)
-		if found.unavailable != nil && r.URL.Path == "/" {
+		if found.unavailable != nil && pageName(r) == "" {
 			cancel(found.unavailable)
 		}
 		return found.lock, nil
