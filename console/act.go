@@ -93,8 +93,8 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request) error {
 	if !c.cfg.Actions {
 		return errReadOnly
 	}
-	// An action can wait for running handler calls, and so outlast a service's WriteTimeout. A writer
-	// that does not support deadlines keeps that timeout.
+	// An action can wait for running handler calls, and so outlast a service's WriteTimeout. A
+	// writer that does not support deadlines keeps that timeout.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(actionTimeout + pageTimeout))
 	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 	if err := r.ParseForm(); err != nil {

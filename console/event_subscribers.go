@@ -94,6 +94,10 @@ func (p *eventPage) listSubscribers() {
 		case o.Failed():
 			row.Error = o.Outstanding.LastError
 			row.Actions.offerRemedies(o.Outstanding.State, states.Number{N: o.Outstanding.LaterWaiting, AtLeast: p.LaterAtLeast})
+			if p.sharesFailure(o) { // The confirmation names the others that a retry reaches.
+				row.Actions.Retry = ""
+				row.Actions.offer("Retry…", inspect.VerbRetry)
+			}
 		case o.Outstanding != nil:
 			row.Actions.offer("Dead-letter…", inspect.VerbPass)
 		case o.CanResend && o.Answer == delivery.NotSubscribed:
@@ -111,6 +115,14 @@ func (p *eventPage) listSubscribers() {
 		p.Rows = append(p.Rows, p.Unconcerned...)
 		p.Unconcerned = nil
 	}
+}
+
+// sharesFailure reports whether the failure of o is stored for the whole event, and so is that of
+// other subscribers too.
+func (p *eventPage) sharesFailure(o delivery.Outcome) bool {
+	return o.Outstanding.FromEventRow && slices.ContainsFunc(p.Outcomes, func(other delivery.Outcome) bool {
+		return other.Subscriber != o.Subscriber && other.Failed() && other.Outstanding.FromEventRow
+	})
 }
 
 // progressOf describes an outstanding delivery.

@@ -129,3 +129,13 @@ func TestStaleDiscardIsNoSuccess(t *testing.T) {
 	s.submit(t, url.Values{"do": {"retry"}, "id": {"3"}})
 	s.refuses(t, form, http.StatusConflict)
 }
+
+func TestRetryOfASharedFailureNeedsAConfirmation(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	s.add(t, "Paid", dead)
+	s.db.Exec(t, `INSERT INTO events.outbox_subscriber (name) VALUES ('mail'), ('sms')`)
+	line := element(t, s.shows(t, "event?id=1"), `data-subscriber="mail"`)
+	wantAbsent(t, line, `value="retry"`)
+	wantIn(t, s.shows(t, linkTo(t, line, "do=retry")), warning, "mail, sms")
+}
