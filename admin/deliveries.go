@@ -31,10 +31,10 @@ const (
 	Unpublished = states.Unpublished
 	// All selects events in any state.
 	All = states.All
-	// InReplay selects the outstanding deliveries that a replay or resend has queued. Their dead
-	// letters count only until the subscriber's next replay or resend.
+	// InReplay selects the outstanding deliveries that a replay or resend has queued, with their
+	// dead letters.
 	InReplay = states.InReplay
-	// InWithdrawal selects the dead letters that an operator has withdrawn.
+	// InWithdrawal selects the dead letters that an operator has withdrawn or passed.
 	InWithdrawal = states.InWithdrawal
 )
 
@@ -121,7 +121,7 @@ func Retry(ctx context.Context, db DB, parts []Part, o Order) (Retried, error) {
 // longer dead letters. Use [Find] to get the parts. save must not be nil.
 //
 // Only the subscriber's delivery is deleted. The whole event is copied, but it stays in the outbox,
-// and is published once no other subscriber waits for it.
+// and is published once no other subscriber waits for it. Replays skip it for that subscriber.
 //
 // Discard commits in batches. Even after an error, it returns the number of parts that were
 // deleted.

@@ -73,11 +73,11 @@ func (c *Console) retry(ctx context.Context, s submission, parts []states.Part) 
 }
 
 func (c *Console) pass(ctx context.Context, s submission, parts []states.Part) (next string, err error) {
-	passed, err := actions.PassUndelivered(ctx, c.cfg.DB, parts, s.order)
+	passed, err := actions.Pass(ctx, c.cfg.DB, parts, s.order)
 	if err != nil {
-		return "", explainInterruption(err, passed)
+		return "", explainInterruption(err, passed.Parts)
 	}
-	return pageAfter(parts, passed, withdrawalLink(actions.Withdrawn{Action: s.actionID, Parts: passed}, s.form))
+	return pageAfter(parts, passed.Parts, withdrawalLink(passed, s.form))
 }
 
 func (c *Console) discard(ctx context.Context, s submission, parts []states.Part) (next string, err error) {

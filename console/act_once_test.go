@@ -122,7 +122,7 @@ func TestAFormActsOnce(t *testing.T) {
 			UPDATE events.outbox_scheduled SET scheduled_at = '2020-01-01'`, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			restore := "DELETE FROM events.outbox_owed; UPDATE events.outbox_subscriber SET paused_at = NULL;" + c.state
+			restore := "DELETE FROM events.outbox_owed; DELETE FROM events.outbox_stopped; UPDATE events.outbox_subscriber SET paused_at = NULL;" + c.state
 			load := func() url.Values {
 				form := hidden(openOn(t, s.db, nil).shows(t, c.page)) // A new console has no cached overview.
 				maps.Copy(form, c.input)
@@ -193,7 +193,7 @@ func TestAnInterruptedActionIsNotReportedAsDone(t *testing.T) {
 		"do=replay&subscriber=mail&since=7d": "",
 		resend:                               "",
 	} {
-		s.db.Exec(t, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox_action;"+state)
+		s.db.Exec(t, "DELETE FROM events.outbox_owed; DELETE FROM events.outbox_action; DELETE FROM events.outbox_stopped;"+state)
 		form := hidden(s.shows(t, "confirm?"+query))
 		form.Set("typed", "501")
 		s.db.Exec(t, "CREATE UNIQUE INDEX one_batch ON events.outbox_action (id)")

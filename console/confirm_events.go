@@ -61,6 +61,9 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	}
 
 	p.Form.Set("about", chosen.about)
+	if verb == verbWithdraw {
+		p.Form.Set(foundInField, v.Get("state"))
+	}
 	p.Form.Set(listParam, listBehind(v).Encode())
 	p.Form["part"] = encodeParts(chosen.parts)
 	p.CLICommand = chosen.command

@@ -263,6 +263,7 @@ var actionTitles = map[inspect.Verb]string{
 	inspect.VerbResend:  "Resent",
 	inspect.VerbPass:    "Dead-lettered",
 	inspect.VerbDiscard: "Discarded",
+	inspect.VerbRestore: "Opened to replays again",
 	inspect.VerbEnd:     "Replay or resend ended",
 }
 

@@ -172,6 +172,7 @@ var problemIcons = map[status.ProblemKind]string{
 	status.ProblemReadOnly:     "bad",
 	status.ProblemConnections:  "warn",
 	status.ProblemInvalidIndex: "warn",
+	status.ProblemHold:         "paused",
 	status.ProblemWithdrawn:    "withdrawn",
 	status.ProblemReplaying:    "pending",
 }

@@ -71,7 +71,7 @@ func (c *Console) explainWait(ctx context.Context, action uuid.UUID, p *confirmP
 	if err != nil || !slices.ContainsFunc(o.Subscribers, func(s status.SubscriberStatus) bool { return s.PausedAt != nil }) {
 		return err
 	}
-	parts, err := inspect.PartsOfAction(ctx, c.cfg.DB, action)
+	parts, err := inspect.SubscribersOfAction(ctx, c.cfg.DB, action)
 	p.warnOfPauses(o, parts)
 	return err
 }

@@ -96,12 +96,8 @@ func (c *Console) confirmReplay(ctx context.Context, v url.Values, p *confirmPag
 		"Events that are delivered before you confirm are replayed too.",
 		"Dead letters stay dead, and archived events are not sent. Other subscribers are not affected.",
 	}
-	skipped, err := actions.SkippedByReplay(ctx, c.cfg.DB, s.Name, since)
-	if err != nil {
-		return err
-	}
-	if len(skipped) > 0 {
-		p.Effects = append(p.Effects, "The replay skips "+words.Quantity(int64(len(skipped)), "withdrawn or discarded event")+
+	if len(size.Skipped) > 0 {
+		p.Effects = append(p.Effects, "The replay skips "+words.Quantity(int64(len(size.Skipped)), "withdrawn or discarded event")+
 			". To send those too, retry or resend them on their own pages, or use the command that their withdrawal has printed.")
 	}
 	p.Pauses, err = status.FindReceiverPauses(ctx, c.cfg.DB, states.Part{Subscriber: s.Name})
@@ -139,6 +135,8 @@ func (c *Console) replay(ctx context.Context, s submission) (actionResult, error
 			title:  "This replay has become too large for the console",
 			text:   nothingChanged + " Use `outbox subscriber replay`.",
 		}
+	case errors.Is(err, actions.ErrSilentWorker):
+		return result, &pageError{http.StatusConflict, "A worker does not respond", "It is frozen, or belongs to an earlier release. " + nothingChanged}
 	case err != nil && queued.Events > 0:
 		text := "It had queued " + words.Quantity(queued.Events, "event") + ", which a second replay would repeat: " + errtext.OneLine(err.Error())
 		return result, &pageError{http.StatusServiceUnavailable, "The replay was interrupted", text}

@@ -45,7 +45,8 @@ func (c *Console) explainNoRecipients(ctx context.Context, ids []int64, p *confi
 		return inspect.ErrNotFound
 	}
 	p.Question = "Nothing to resend"
-	p.Lead = "An event can be resent only to a subscriber of its type that has no outstanding delivery of it."
+	p.Lead = "An event can be resent only to a subscriber of its type that has no outstanding delivery of it. " +
+		"If an operator has ever stopped the event, use the button of one subscriber."
 	p.Back = eventLink(events[0].ID)
 	p.BackText = "View event"
 	return nil

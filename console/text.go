@@ -13,6 +13,7 @@ import (
 var adviceCommands = []string{
 	"--console-actions",
 	"--dry-run",
+	"--state all",
 	"--sink ignored=discard --sink-types ignored=TYPE",
 	"outbox doctor",
 	"outbox migrate notify gated",

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -18,8 +19,16 @@ import (
 // verbWithdraw stops the undelivered events of a list, as `outbox events pass --state` does.
 const verbWithdraw inspect.Verb = "withdraw"
 
+// foundInField is the state in which a withdrawal's deliveries were found.
+const foundInField = "found-in"
+
 // waitsForCalls is an effect of each action that holds its subscribers.
 const waitsForCalls = "The action first waits up to 10 seconds for the handler calls that are running."
+
+// canWithdraw reports whether the console withdraws a list in the given state.
+func canWithdraw(state states.State) bool {
+	return state != states.All && slices.Contains(inspect.UndeliveredStates, state)
+}
 
 // offerWithdrawal adds the button that withdraws the undelivered events of the list. The "All" tab
 // has it only with a filter.
@@ -32,7 +41,7 @@ func (p *eventsPage) offerWithdrawal() {
 		return slices.Contains(inspect.UndeliveredStates, row.State) ||
 			slices.ContainsFunc(row.LackedBy, func(l states.Delivery) bool { return l.State != states.Dead })
 	}
-	if p.Conflict == "" && slices.Contains(inspect.UndeliveredStates, f.State) && slices.ContainsFunc(p.Rows, isOpen) {
+	if p.Conflict == "" && canWithdraw(f.State) && slices.ContainsFunc(p.Rows, isOpen) {
 		p.offerOnAll("Withdraw undelivered events…", verbWithdraw, f)
 	}
 }
@@ -44,7 +53,7 @@ func (c *Console) chooseUndelivered(ctx context.Context, v url.Values) (selectio
 	if err != nil {
 		return selection{}, &pageError{http.StatusBadRequest, "Invalid filter", err.Error()}
 	}
-	if !slices.Contains(inspect.UndeliveredStates, f.State) || v.Has("id") || v.Has("error-class") {
+	if !canWithdraw(f.State) || v.Has("id") || v.Has("error-class") {
 		return selection{}, &pageError{http.StatusBadRequest, "Invalid filter", "A withdrawal takes a list of undelivered events."}
 	}
 	s := selection{byFilter: true, about: f.String(), command: "outbox events pass" + filterFlags(f)}
@@ -70,8 +79,16 @@ func (c *Console) chooseUndelivered(ctx context.Context, v url.Values) (selectio
 			unlisted = append(unlisted, part)
 		}
 	}
+	if err != nil {
+		return s, err
+	}
+	delivered, complete, err := inspect.FindDelivered(ctx, c.cfg.DB, f, len(parts))
+	if len(delivered) > 0 && f.State != states.InReplay {
+		s.warning = states.Number{N: int64(len(eventIDs(delivered))), AtLeast: !complete}.Of("matching event") +
+			" cannot be withdrawn from subscribers that already have them. The command names those, and `--state all` keeps them from replays. "
+	}
 	if len(unlisted) > 0 {
-		s.warning = "This leaves out " + words.Quantity(int64(len(eventIDs(unlisted))), "matching event") +
+		s.warning += "This leaves out " + words.Quantity(int64(len(eventIDs(unlisted))), "matching event") +
 			" that the list does not show. Such an event waits for a deploy, or another tab has it. The command below withdraws those too."
 	}
 	return s, err
@@ -85,7 +102,7 @@ func (p *confirmPage) askWithdraw(o actionObject) {
 	p.Effects = []string{
 		waitsForCalls,
 		staysWithdrawn,
-		"A delivery of a replay or resend is only taken out of it, so a later replay sends it again.",
+		"A delivery of a replay or resend is taken out of it, and later replays skip it.",
 		"Dead letters of earlier failures and scheduled events are not affected.",
 	}
 	if o.subscriber == "" {
@@ -98,7 +115,8 @@ func (c *Console) withdraw(ctx context.Context, s submission, parts []states.Par
 	if err := s.checkTypedEvents(parts); err != nil {
 		return "", err
 	}
-	done, err := actions.Withdraw(ctx, c.cfg.DB, parts, actions.WithdrawOptions{Order: s.order, Everyone: s.subscriber == ""})
+	state := states.State(s.form.Get(foundInField))
+	done, err := actions.Withdraw(ctx, c.cfg.DB, parts, actions.WithdrawOptions{Order: s.order, State: state, Everyone: s.subscriber == ""})
 	switch {
 	case err != nil && done.Parts > done.Ended:
 		interrupted := interruption(err, done.Parts)
@@ -116,7 +134,13 @@ func undoCommand(action uuid.UUID) string { return "outbox dead retry --action "
 
 // withdrawalLink returns the URL of a withdrawal's result. form holds the action's parameters.
 func withdrawalLink(done actions.Withdrawn, form url.Values) string {
+	var running []string
+	for _, call := range done.Calls[:min(len(done.Calls), 20)] {
+		running = append(running, strconv.FormatInt(call.Event, 10))
+	}
 	return "withdrawal?" + url.Values{
+		"running":   running,
+		"silent":    {strconv.Itoa(len(done.Silent))},
 		"action":    {done.Action.String()},
 		"withdrawn": {strconv.Itoa(done.Parts - done.Ended)},
 		"ended":     {strconv.Itoa(done.Ended)},
@@ -142,6 +166,14 @@ func (c *Console) showWithdrawal(w http.ResponseWriter, r *http.Request) error {
 		Question: "Withdrawal",
 		Back:     "events?" + list.Encode(),
 		BackText: "View the withdrawn events",
+	}
+	for _, text := range v["running"] {
+		if id, err := strconv.ParseInt(text, 10, 64); err == nil {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("The call for event %d was still running. It can succeed, and blocks its aggregate.", id))
+		}
+	}
+	if silent, _ := strconv.Atoi(v.Get("silent")); silent > 0 {
+		p.Warnings = append(p.Warnings, "A worker did not respond. Its running calls can still succeed.")
 	}
 	if withdrawn > 0 {
 		p.Question = "Withdrew " + words.Quantity(withdrawn, "delivery")

@@ -53,11 +53,11 @@ func TestWithdraw(t *testing.T) {
 			s.shows(t, "events?state=dead", emptyState)
 			s.shows(t, wayBack(t, s.refusesRepeat(t, form)), undo[0])
 
-			parts, err := inspect.PartsOfAction(t.Context(), s.db.Pool, uuid.MustParse(undo[1]))
+			parts, err := inspect.FindStopped(t.Context(), s.db.Pool, uuid.MustParse(undo[1]), inspect.Filter{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := actions.Retry(t.Context(), s.db.Pool, parts, actions.Order{}); err != nil {
+			if _, err := actions.Retry(t.Context(), s.db.Pool, parts.Parts(), actions.Order{}); err != nil {
 				t.Fatal(err)
 			}
 			s.wantRow(t, stillDead, "")

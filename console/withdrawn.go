@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
@@ -25,7 +24,7 @@ func shownState(e states.Event) states.State {
 	return e.State
 }
 
-func withdrawnBy(w *reasons.Withdrawal) string { return "withdrawn by " + w.By }
+func withdrawnBy(w *states.Withdrawal) string { return "withdrawn by " + w.By }
 
 // failuresFirst moves the withdrawn deliveries to the end, so that they hide no error.
 func failuresFirst(all []states.Delivery) []states.Delivery {

@@ -23,6 +23,9 @@ const (
 	unclaimed = settled + 1_000
 )
 
+// stopped is the first id of 2,000 events that an operator has discarded, in 100 actions.
+const stopped = 5_001
+
 // subscribe registers the subscribers of [owe] in a named group, and fills the other tables. They
 // have marked all published events. The events from 9,001 to 9,050 are the newest by occurred_at.
 //
@@ -48,6 +51,8 @@ func subscribe(t *testing.T, conn *pgx.Conn) {
 		fmt.Sprintf(`INSERT INTO events.outbox_action (id, verb, operator, about, outbox_ids, subscribers, replayed_since)
 		VALUES ('%s', 'retry', '', '', ARRAY(SELECT generate_series(1, 50)), array_fill('mail'::text, '{50}'), NULL),
 		       (gen_random_uuid(), 'replay', '', 'mail', '{}', '{}', now())`, uuid.Max),
+		fmt.Sprintf(`INSERT INTO events.outbox_stopped SELECT i, s, 'discarded', md5((i / 20)::text)::uuid
+		FROM generate_series(%[1]d, %[1]d + 1999) i, unnest(ARRAY['', 'mail']) s`, stopped),
 		"UPDATE events.outbox SET occurred_at = now() + interval '1 day' WHERE id BETWEEN 9001 AND 9050")
 }
 
@@ -83,7 +88,6 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 	const few = 20
 	all := []string{"%"}
 	mail := []string{"mail"}
-	both := []string{"crm", "mail"}
 	mailEach := slices.Repeat(mail, few)
 	orders := slices.Repeat([]string{"order"}, few)
 	ones := slices.Repeat([]int32{1}, few)
@@ -111,9 +115,9 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		}, []string{"outbox_pkey", "outbox_receipt_pkey", "all of outbox_subscriber", "all of outbox_receipt"}, 150},
 		{"ActionProgress", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ActionProgress(ctx, eventsdb.ActionProgressParams{
-				ID: uuid.Max, Names: []string{"mail", "mail"}, EventTypes: []string{"Placed", "Placed"}, Holders: both, BeganAt: epoch,
+				ID: uuid.Max, BeganAt: epoch,
 			}))
-		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_attempt_pkey", "all of outbox_action", "all of outbox_subscriber"}, 2000},
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_attempt_pkey", "all of outbox_action", "all of outbox_subscriber", "all of outbox_subscription"}, 2000},
 		{"EndPollersAttempts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.EndPollersAttempts(ctx, eventsdb.EndPollersAttemptsParams{AfterID: dead - few/2, PageSize: few}))
 		}, []string{"outbox_unpublished_idx", "outbox_pkey"}, 400},
@@ -131,32 +135,35 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		}, []string{"outbox_pkey", "outbox_owed_pkey", "all of outbox_subscriber"}, 200},
 		{"ForgetSubscriber", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.ForgetSubscriber(ctx, ownPoller)
-		}, []string{"outbox_pkey", "outbox_owed_due_idx", "all of outbox_subscriber", "all of outbox_receipt"}, 150},
+		}, []string{"outbox_pkey", "outbox_owed_due_idx", "all of outbox_subscriber", "all of outbox_receipt", "all of outbox_stopped"}, 150},
 		{"MirrorUnclaimed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.MirrorUnclaimed(ctx, eventsdb.MirrorUnclaimedParams{FromID: unclaimed, ToID: unclaimed + few - 1, EventTypes: []string{"Placed"}})
 		}, []string{"outbox_pkey", "outbox_owed_pkey", "all of outbox_subscriber"}, 450},
-		{"RecordReplayStart", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return q.RecordReplayStart(ctx, "mail")
-		}, []string{"outbox_owed_due_idx", "all of outbox_subscriber", "all of outbox_subscription"}, 550},
 		{"ReplayFrom", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.ReplayFrom(ctx, eventsdb.ReplayFromParams{
 				Subscriber: "mail", AggregateTypes: orders, AggregateIds: uuids(few), FromIds: ids(9_000, few),
 			})
-		}, []string{"outbox_aggregate_idx", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_subscriber", "outbox_owed_due_idx"}, 300},
+		}, []string{"outbox_aggregate_idx", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_subscriber", "outbox_owed_due_idx", "outbox_stopped_pkey"}, 300},
 		{"ForgetReplayedReceipts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.ForgetReplayedReceipts(ctx, eventsdb.ForgetReplayedReceiptsParams{
 				Subscriber: "mail", AggregateTypes: orders, AggregateIds: uuids(few), FromIds: ids(9_000, few),
 			})
-		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_subscriber", "all of outbox_receipt", "outbox_receipt_pkey", "outbox_owed_due_idx"}, 800},
-		{"WantedAmong", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.WantedAmong(ctx, eventsdb.WantedAmongParams{Since: epoch, Subscriber: "mail", Ids: ids(1, few)}))
-		}, []string{"outbox_pkey", "all of outbox_subscriber"}, 70},
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "all of outbox_subscriber", "all of outbox_receipt", "outbox_receipt_pkey", "outbox_owed_due_idx", "outbox_stopped_pkey"}, 800},
+		{"StopsOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.StopsOf(ctx, ids(stopped, few)))
+		}, []string{"outbox_stopped_pkey"}, 150},
+		{"ReceiptsAmong", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.ReceiptsAmong(ctx, ids(9_001, few)))
+		}, []string{"outbox_receipt_pkey", "all of outbox_receipt"}, 50},
+		{"StoppedBy", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.StoppedBy(ctx, uuid.Max))
+		}, []string{"outbox_stopped_action_idx"}, 20},
 		{"ClaimOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ClaimOwed(ctx, eventsdb.ClaimOwedParams{Wanting: mail, WantedTypes: all, Ids: ids(1, few)}))
 		}, []string{"outbox_pkey", "outbox_owed_pkey"}, 200},
-		{"CopyFailures", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return q.CopyFailures(ctx, eventsdb.CopyFailuresParams{Subscriber: "new", Ids: ids(1, few), Givers: mailEach})
-		}, []string{"outbox_owed_pkey"}, 150},
+		{"OweMoved", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.OweMoved(ctx, eventsdb.OweMovedParams{Subscriber: "new", Ids: ids(1, few), Givers: mailEach, Requests: uuids(few)})
+		}, []string{"outbox_pkey", "outbox_owed_pkey"}, 220},
 		{"MarkEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: "mail", Ids: ids(1, few), Finished: ids(1, few)})
 		}, []string{"outbox_owed_pkey", "outbox_receipt_pkey", "all of outbox_receipt"}, 70},
@@ -226,35 +233,32 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		{"CountAttempts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.CountAttempts(ctx, ids(1, few)))
 		}, []string{"outbox_attempt_pkey"}, 70},
-		{"PassWaitingOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{Ids: ids(pending, few), Subscribers: mailEach, Unmarked: true}))
-		}, []string{"outbox_pkey", "outbox_mark_pkey"}, 150},
 		{"FirstSince", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.FirstSince(ctx, eventsdb.FirstSinceParams{Subscriber: "mail", Since: recently}))
-		}, []string{"outbox_event_type_occurred_idx", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_owed_due_idx"}, 400},
+		}, []string{"outbox_event_type_occurred_idx", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_owed_due_idx", "outbox_stopped_pkey"}, 400},
 		{"ExpandPast", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.ExpandPast(ctx, eventsdb.ExpandPastParams{Ids: ids(1_001, few), Subscribers: mailEach})
-		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_owed_aggregate_idx", "outbox_aggregate_idx", "outbox_subscriber_pkey"}, 5000},
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_owed_aggregate_idx", "outbox_aggregate_idx", "outbox_subscriber_pkey", "outbox_stopped_pkey", "outbox_mark_pkey"}, 5000},
 		{"DeleteRequested", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.DeleteRequested(ctx, eventsdb.DeleteRequestedParams{Ids: ids(1, few), Subscribers: mailEach})
 		}, []string{"outbox_owed_pkey", "outbox_aggregate_idx", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 550},
 		{"MarksInBlocks", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.MarksInBlocks(ctx, ids(0, 5)))
 		}, []string{"outbox_mark_pkey", "outbox_subscriber_pkey"}, 50},
-		{"ReplaysReaching", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.ReplaysReaching(ctx, 1_000))
-		}, []string{"outbox_pkey", "outbox_aggregate_idx", "outbox_action_pkey"}, 30},
 		{"SkippedAmong", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.SkippedAmong(ctx, ids(1, few)))
 		}, []string{"outbox_pkey", "all of outbox_period"}, 70},
-		{"DeliveriesToCome", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.DeliveriesToCome(ctx, eventsdb.DeliveriesToComeParams{Subscribers: mail, Ids: ids(1, few)}))
-		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey"}, 350},
-		{"RequestsOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.RequestsOf(ctx, eventsdb.RequestsOfParams{Subscribers: mail, Ids: ids(1, few), Compare: true}))
-		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_subscription_pkey", "outbox_action_pkey", "outbox_action_events_idx", "all of outbox_action"}, 400},
-		{"StoreWithdrawn", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-			return ignored(q.StoreWithdrawn(ctx, eventsdb.StoreWithdrawnParams{Ids: ids(settled+3_000, few), Subscribers: mailEach}))
+		{"StoppedToCome", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.StoppedToCome(ctx, eventsdb.StoppedToComeParams{Subscribers: mail, Ids: ids(1, few)}))
+		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_stopped_pkey"}, 350},
+		{"NextStopped", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.NextStopped(ctx, eventsdb.NextStoppedParams{Subscribers: mail, Patterns: all, PageSize: few}))
+		}, []string{"outbox_stopped_pkey", "outbox_pkey"}, 130},
+		{"EverSubscribed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.EverSubscribed(ctx, ids(1, few)))
+		}, []string{"outbox_pkey", "outbox_subscription_pkey"}, 70},
+		{"MakeDead", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return q.MakeDead(ctx, eventsdb.MakeDeadParams{Ids: ids(settled+3_000, few), Subscribers: mailEach, Requests: uuids(few)})
 		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_period_pkey"}, 100},
 	}
 	onOwner := []planCase{
@@ -276,8 +280,8 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 
 	exec(t, pool.conn, pollerRuns)
 	s.check(t, tuned, "operator, tuned, beside a row reader", planCase{"PassEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.PassEvents(ctx, ids(waiting+150, few)))
-	}, []string{"outbox_pkey", "outbox_aggregate_idx", "outbox_unpublished_idx", "all of outbox_subscriber"}, 400})
+		return q.PassEvents(ctx, ids(waiting+150, few))
+	}, []string{"outbox_pkey"}, 400})
 }
 
 // checkMirrorCost counts the pages that one failure costs, because EXPLAIN does not show the plans

@@ -47,7 +47,7 @@ func checkReaderPlans(t *testing.T, s *planChecker) {
 		}, []string{"outbox_owed_due_idx"}, 50},
 		{"ReaderStates", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ReaderStates(ctx, eventsdb.ReaderStatesParams{Names: names}))
-		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_meta_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx"}, 50},
+		}, []string{"outbox_pkey", "outbox_subscriber_pkey", "outbox_meta_pkey", "outbox_owed_due_idx", "outbox_owed_onward_idx", "outbox_hold_pkey"}, 50},
 		{"UnreadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.UnreadEvents(ctx, eventsdb.UnreadEventsParams{Subscriber: name, AfterID: 29_950, Included: all, Excluded: []string{}, PageSize: 100}))
 		}, []string{"outbox_subscriber_pkey", "outbox_pkey", "outbox_mark_pkey"}, 350},
@@ -64,7 +64,7 @@ func checkReaderPlans(t *testing.T, s *planChecker) {
 	replanned := []planCase{ // see ForgetPlans
 		{"ExpandOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name, Most: 10_000}))
-		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_owed_pkey", "outbox_aggregate_idx", "outbox_pkey", "outbox_mark_pkey"}, 0},
+		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_owed_pkey", "outbox_aggregate_idx", "outbox_pkey", "outbox_mark_pkey", "outbox_stopped_pkey"}, 0},
 		{"Walk", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.Walk(ctx, eventsdb.WalkParams{Subscriber: "shop/new", PageSize: 100}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_pkey"}, 0},

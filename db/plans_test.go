@@ -184,12 +184,6 @@ var operatorCases = []planCase{
 	{"LockEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return q.LockEvents(ctx, ids(pending, 50))
 	}, []string{"outbox_pkey"}, 400},
-	{"PassWaitingEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.PassWaitingEvents(ctx, eventsdb.PassWaitingEventsParams{Ids: []int64{pending}, Subscriber: "mail"}))
-	}, []string{"outbox_owed_pkey", "outbox_pkey"}, 100},
-	{"PassWaitingOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.PassWaitingOwed(ctx, eventsdb.PassWaitingOwedParams{Ids: []int64{pending}, Subscribers: []string{"mail"}}))
-	}, []string{"outbox_pkey"}, 100},
 	{"RedriveOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.RedriveOwed(ctx, eventsdb.RedriveOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_pkey"}, 300},
@@ -261,7 +255,7 @@ var lookupCases = []planCase{
 	}, []string{"outbox_pkey", "outbox_subscription_pkey"}, 50},
 	{"KnownSubscribers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.KnownSubscribers(ctx, 0))
-	}, []string{"outbox_owed_due_idx", "outbox_owed_onward_idx", "outbox_subscriber_pkey"}, 100},
+	}, []string{"outbox_owed_due_idx", "outbox_owed_onward_idx", "outbox_subscriber_pkey", "outbox_hold_pkey"}, 100},
 	{"CountOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.CountOwed(ctx, eventsdb.CountOwedParams{Subscribers: []string{"mail"}, Bound: 50}))
 	}, []string{"outbox_owed_due_idx"}, 100},
@@ -280,7 +274,7 @@ var lookupCases = []planCase{
 	}, []string{
 		"outbox_pkey", "outbox_unpublished_idx", "outbox_dead_idx", "outbox_aggregate_idx", "outbox_retry_due_idx",
 		"outbox_retry_aggregate_idx", "outbox_owed_pkey", "outbox_owed_due_idx", "outbox_owed_aggregate_idx",
-		"outbox_owed_onward_idx", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_type_pkey",
+		"outbox_owed_onward_idx", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_type_pkey", "outbox_stopped_pkey",
 	}, 25_000},
 	{"CountDeadRows", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.CountDeadRows(ctx, 50))
@@ -294,24 +288,15 @@ var lookupCases = []planCase{
 	{"HeldBackOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.HeldBackOwed(ctx, eventsdb.HeldBackOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 400},
-	{"RequestsOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.RequestsOf(ctx, eventsdb.RequestsOfParams{Ids: ids(1, 50), Subscribers: []string{"mail"}}))
-	}, []string{"all of outbox_action", "outbox_subscription_pkey", "outbox_pkey"}, 300},
-	{"StoppedEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.StoppedEvents(ctx, ids(1, 50)))
-	}, []string{"all of outbox_subscriber", "outbox_owed_pkey", "outbox_pkey"}, 400},
 	{"CountUnserved", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.CountUnserved(ctx, eventsdb.CountUnservedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_subscriber_pkey", "outbox_pkey"}, 300},
-	{"SampleQueued", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.SampleQueued(ctx, eventsdb.SampleQueuedParams{Subscribers: []string{"mail"}, Most: 20}))
-	}, []string{"outbox_owed_due_idx", "outbox_owed_onward_idx"}, 100},
+	{"Replaying", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.Replaying(ctx, []string{"mail"}))
+	}, []string{"outbox_owed_due_idx"}, 100},
 	{"LockOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LockOnward(ctx, eventsdb.LockOnwardParams{Ids: ids(1, 1), Subscribers: []string{"mail"}}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 600},
-	{"PassOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.PassOwed(ctx, eventsdb.PassOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
-	}, []string{"outbox_aggregate_idx", "outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_subscriber_pkey"}, 2500},
 	{"Overtakers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.Overtakers(ctx, eventsdb.OvertakersParams{Ids: ids(dead, 50), Subscribers: slices.Repeat([]string{"mail"}, 50), Bound: 20}))
 	}, []string{"all of outbox_subscriber", "outbox_aggregate_idx", "outbox_mark_pkey", "outbox_owed_aggregate_idx", "outbox_owed_pkey", "outbox_pkey"}, 7000},

@@ -47,8 +47,8 @@ GRANT SELECT, UPDATE (published_at, retry_count, last_error, next_retry_at) ON e
     TO outbox_worker;
 GRANT SELECT, INSERT, UPDATE, DELETE ON events.outbox_owed, events.outbox_mark,
     events.outbox_minute, events.outbox_type TO outbox_worker;
-GRANT SELECT, INSERT, UPDATE, DELETE ON events.outbox_period, events.outbox_replica
-    TO outbox_worker;
+GRANT SELECT, INSERT, UPDATE, DELETE ON events.outbox_period, events.outbox_replica,
+    events.outbox_stopped, events.outbox_hold TO outbox_worker;
 GRANT SELECT, DELETE ON events.outbox_receipt, events.outbox_received TO outbox_worker;
 GRANT SELECT, INSERT, UPDATE ON events.outbox_subscriber, events.outbox_group TO outbox_worker;
 GRANT SELECT, INSERT ON events.outbox_attempt TO outbox_worker;
@@ -67,12 +67,14 @@ GRANT EXECUTE ON FUNCTION events.outbox_schema_version(), events.outbox_notify_m
     events.outbox_close_gate(), events.outbox_unmarked, events.outbox_settle,
     events.outbox_move_due, events.outbox_ranges, events.outbox_bit, events.outbox_blockers,
     events.outbox_checkpoint, events.outbox_scan, events.outbox_advance, events.outbox_fence,
-    events.outbox_backlog, events.outbox_failed, events.outbox_record_endpoint TO outbox_worker;
+    events.outbox_backlog, events.outbox_failed, events.outbox_record_endpoint,
+    events.outbox_stop TO outbox_worker;
 
 -- OPERATOR
 GRANT USAGE ON SCHEMA events TO outbox_operator;
 GRANT SELECT, DELETE, UPDATE (retry_count, next_retry_at) ON events.outbox TO outbox_operator;
-GRANT SELECT, INSERT, UPDATE, DELETE ON events.outbox_owed, events.outbox_group TO outbox_operator;
+GRANT SELECT, INSERT, UPDATE, DELETE ON events.outbox_owed, events.outbox_group,
+    events.outbox_stopped, events.outbox_hold TO outbox_operator;
 GRANT SELECT, INSERT, UPDATE ON events.outbox_mark TO outbox_operator;
 GRANT SELECT, UPDATE, DELETE ON events.outbox_subscriber, events.outbox_receipt,
     events.outbox_period TO outbox_operator;
@@ -85,7 +87,7 @@ GRANT SELECT, DELETE ON events.outbox_scheduled TO outbox_operator;
 GRANT UPDATE (subscriber) ON events.outbox_attempt TO outbox_operator;
 GRANT EXECUTE ON FUNCTION events.outbox_schema_version(), events.outbox_notify_mode(),
     events.outbox_unmarked, events.outbox_ranges, events.outbox_bit, events.outbox_checkpoint,
-    events.outbox_backlog, events.outbox_failed TO outbox_operator;
+    events.outbox_backlog, events.outbox_failed, events.outbox_stop TO outbox_operator;
 -- For `outbox migrate status`. The table does not exist if another tool manages your migrations.
 DO $$
 BEGIN
@@ -100,7 +102,8 @@ GRANT USAGE ON SCHEMA events TO outbox_viewer;
 GRANT SELECT ON events.outbox, events.outbox_owed, events.outbox_subscriber, events.outbox_meta,
     events.outbox_failures, events.outbox_mark, events.outbox_group, events.outbox_scheduled,
     events.outbox_period, events.outbox_attempt, events.outbox_minute, events.outbox_type,
-    events.outbox_action, events.outbox_replica, events.outbox_subscription TO outbox_viewer;
+    events.outbox_action, events.outbox_replica, events.outbox_subscription,
+    events.outbox_stopped, events.outbox_hold TO outbox_viewer;
 GRANT EXECUTE ON FUNCTION events.outbox_schema_version(), events.outbox_notify_mode(),
     events.outbox_ranges, events.outbox_bit, events.outbox_checkpoint, events.outbox_backlog,
-    events.outbox_failed TO outbox_viewer;
+    events.outbox_failed, events.outbox_stop TO outbox_viewer;

@@ -366,11 +366,11 @@ func TestRoles(t *testing.T) {
 		}
 		retrying := publish()
 		exec(t, owner, fmt.Sprintf("UPDATE events.outbox SET retry_count = 1, next_retry_at = now() WHERE id = %d", retrying))
-		if n, err := actions.Pass(ctx, operator, []states.Part{{Event: retrying}}, actions.Order{}); err != nil || n != 1 {
-			t.Errorf("Pass = %d, %v, want the one event in retry", n, err)
+		if n, err := actions.Pass(ctx, operator, []states.Part{{Event: retrying}}, actions.Order{}); err != nil || n.Parts != 1 {
+			t.Errorf("Pass = %d, %v, want the one event in retry", n.Parts, err)
 		}
-		if n, err := actions.PassUndelivered(ctx, operator, []states.Part{{Event: publish(), Subscriber: "mail"}}, actions.Order{}); err != nil || n != 1 {
-			t.Errorf("PassUndelivered = %d, %v, want the one pending event", n, err)
+		if n, err := actions.Pass(ctx, operator, []states.Part{{Event: publish(), Subscriber: "mail"}}, actions.Order{}); err != nil || n.Parts != 1 {
+			t.Errorf("Pass = %d, %v, want the one pending event", n.Parts, err)
 		}
 		if _, err := actions.Resend(ctx, operator, []int64{owed}, "", actions.Order{}); err != nil {
 			t.Error(err)

@@ -166,16 +166,16 @@ func TestAnswersAcrossDeploys(t *testing.T) {
 			run("mail=P*")
 			p.answers(mail, "D-DDxD-")
 			p.replayFrom(mail, 5)
-			p.answers(mail, "D-DDooo")
+			p.answers(mail, "D-DDxoo")
 			run("mail=P*")
-			p.answers(mail, "D-DDDDD")
+			p.answers(mail, "D-DDxDD")
 
-			// Simulate an earlier release, which did not record replays.
-			p.db.Exec(t, "DELETE FROM events.outbox_action WHERE replayed_since IS NOT NULL")
-			p.answers(mail, "D?DD?D?")
+			// No answer depends on the operators' log.
+			p.db.Exec(t, "DELETE FROM events.outbox_action")
+			p.answers(mail, "D-DDxDD")
 			p.resend(mail, 2)
 			run("mail=P*")
-			p.answers(mail, "DDDD?D?")
+			p.answers(mail, "DDDDxDD")
 			p.answers("relay/relay", "oo-oooo")
 		})
 	}
@@ -305,10 +305,11 @@ func TestAnswersForReceivedEvents(t *testing.T) {
 	p.runOnce("", "mail=Paid", "relay=*~")
 	p.resend("relay", 2)
 	p.runOnce("", "mail=Paid", "relay=*~")
+	p.answers("relay", "D-")
 	receive()
 	p.runOnce("", "mail=Paid", "relay=*")
 	p.answers("mail", "DDD")
-	p.answers("relay", "D-D")
+	p.answers("relay", "D?D") // The time of the resend's success is not stored.
 
 	// An earlier release registers other types, and delivers as a row reader.
 	p.db.Exec(t, "UPDATE events.outbox_subscriber SET types = '{P*}', patterns = '{P%}', since = 'infinity' WHERE name = 'relay'")
@@ -316,7 +317,7 @@ func TestAnswersForReceivedEvents(t *testing.T) {
 	receive()
 	p.emit("Odd")
 	p.db.Exec(t, "UPDATE events.outbox SET published_at = now() WHERE published_at IS NULL")
-	p.answers("relay", "D-D?o")
+	p.answers("relay", "D?D?o")
 }
 
 func TestAnswersAfterTheHistoryIsLost(t *testing.T) {

@@ -150,8 +150,7 @@ func TestPassBeforeLateSuccess(t *testing.T) {
 	s.results <- nil
 	s.expect(3, 4)
 	s.await(4, states.Published)
-	s.retry(2, states.Dead)
-	s.await(2, states.Published) // A second call would wait for its result forever.
+	s.await(2, states.Published) // The success has deleted the dead letter.
 }
 
 // The events of a running batch that return to the queue are read again.
@@ -232,6 +231,9 @@ func (s *passScene) start() {
 		cfg.PollInterval = 20 * time.Millisecond
 		cfg.DegradedPollInterval = cfg.PollInterval
 	}
+	if strings.Contains(s.program, "unordered") {
+		cfg.Ordering = outbox.NoOrdering
+	}
 	s.worker = startWorker(s.t, cfg, func(w *outbox.Worker) {
 		w.Subscribe("Paid", "mail", handler)
 		w.Subscribe("Paid", "other", outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
@@ -258,9 +260,9 @@ func (s *passScene) passIn(db admin.DB, id int64) {
 	parts, err := inspect.ChooseUndelivered(s.t.Context(), db, []int64{id}, s.mail)
 	s.must(err)
 	for _, want := range []int{1, 0} {
-		n, err := actions.PassUndelivered(s.t.Context(), db, parts, actions.Order{})
-		if err != nil || n != want {
-			s.t.Fatalf("passed %d, want %d: %v", n, want, err)
+		n, err := actions.Pass(s.t.Context(), db, parts, actions.Order{})
+		if err != nil || n.Parts != want {
+			s.t.Fatalf("passed %d, want %d: %v", n.Parts, want, err)
 		}
 	}
 }

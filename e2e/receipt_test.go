@@ -129,7 +129,7 @@ func TestReceiptOfADeadLetter(t *testing.T) {
 		steps   []step
 		effects string
 	}{
-		"discard and replay": {[]step{discard, replay}, "{1,1,2,2}"},
+		"discard and replay": {[]step{discard, replay}, "{1,2}"}, // A replay skips discarded events.
 		"discard and resend": {[]step{discard, resend}, "{1,1,2,2}"},
 		"DELETE and replay":  {[]step{remove, replay}, "{1,1,2,2}"},
 		"DELETE and resend":  {[]step{remove, resend}, "{1,1,2,2}"},

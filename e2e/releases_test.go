@@ -106,11 +106,19 @@ func (r release) restore(dump string) {
 	r.migrate()
 	r.must(r.none("lost or changed by the migrations", `WITH migrated AS MATERIALIZED (SELECT * FROM stored_rows())
 		SELECT * FROM restored r WHERE NOT EXISTS (SELECT FROM migrated m WHERE m.relation = r.relation AND m.content @> r.content)`))
+	r.must(r.none("neither known nor in doubt after the migrations", `SELECT * FROM restored_history r WHERE NOT EXISTS (
+		SELECT FROM events.outbox_subscription h
+		WHERE h.subscriber = r.content ->> 'subscriber' AND h.recorded_at = (r.content ->> 'recorded_at')::timestamptz
+		  AND h.owed <@ (r.content ->> 'owed')::int8multirange
+		  AND h.owed + h.maybe_owed @> (r.content ->> 'owed')::int8multirange + (r.content ->> 'maybe_owed')::int8multirange
+		  AND h.inherited @> COALESCE(r.content ->> 'inherited', '{}')::int8multirange)`))
 }
 
 // withoutConverted takes those values out of the table "restored" that migration 29 replaces. The
 // deliveries show that their meaning is kept.
 const withoutConverted = `
+	CREATE TABLE restored_history AS SELECT * FROM restored WHERE relation = 'events.outbox_subscription';
+	UPDATE restored SET content = content - '{owed,maybe_owed,inherited}'::text[] WHERE relation = 'events.outbox_subscription';
 	UPDATE restored SET content = content - 'next_retry_at'
 	WHERE relation = 'events.outbox' AND (content -> 'id')::bigint IN (SELECT outbox_id FROM events.outbox_delivery WHERE dead);
 	UPDATE restored SET content = content - '{moved_types,moved_except}'::text[] WHERE relation = 'events.outbox_subscriber'`

@@ -57,7 +57,7 @@ func TestReplay(t *testing.T) {
 
 			// The newest event has the lowest id here, so every aggregate begins with its first.
 			done, err := actions.Replay(t.Context(), db.Pool, late, actions.ReplayOptions{Since: time.Now().Add(-100*time.Minute - 30*time.Second)})
-			if err != nil || done != (actions.Replayed{Events: 101, Aggregates: 4}) {
+			if err != nil || done.Events != 101 || done.Aggregates != 4 {
 				t.Fatalf("%+v, %v", done, err)
 			}
 			g.wait(t, "late", events+1) // The aggregates' later events are redelivered too.

@@ -101,14 +101,14 @@ func collect() (chan *outbox.Event, outbox.Handler) {
 	return events, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { events <- e; return nil })
 }
 
-func receive(t *testing.T, events <-chan *outbox.Event) *outbox.Event {
+func receive[T any](t *testing.T, events <-chan T) (none T) {
 	t.Helper()
 	select {
 	case e := <-events:
 		return e
 	case <-time.After(waitTimeout):
 		t.Fatalf("the handler got no event in %s, want one", waitTimeout)
-		return nil
+		return none
 	}
 }
 

@@ -224,7 +224,7 @@ func (s *withdrawScene) withdraw(f inspect.Filter, want int) (action uuid.UUID) 
 	s.t.Helper()
 	parts, err := inspect.FindUndelivered(s.t.Context(), s.db.Pool, f)
 	s.must(err)
-	done, err := actions.Withdraw(s.t.Context(), s.db.Pool, parts, actions.WithdrawOptions{})
+	done, err := actions.Withdraw(s.t.Context(), s.db.Pool, parts, actions.WithdrawOptions{State: f.State})
 	if err != nil || len(parts) != want || done.Parts != want {
 		s.t.Fatalf("found %d and withdrew %d, want %d: %v", len(parts), done.Parts, want, err)
 	}
@@ -232,9 +232,9 @@ func (s *withdrawScene) withdraw(f inspect.Filter, want int) (action uuid.UUID) 
 }
 
 func (s *withdrawScene) undo(action uuid.UUID) {
-	parts, err := inspect.PartsOfAction(s.t.Context(), s.db.Pool, action)
+	parts, err := inspect.FindStopped(s.t.Context(), s.db.Pool, action, inspect.Filter{})
 	s.must(err)
-	_, err = actions.Retry(s.t.Context(), s.db.Pool, parts, actions.Order{})
+	_, err = actions.Retry(s.t.Context(), s.db.Pool, parts.Parts(), actions.Order{})
 	s.must(err)
 }
 

@@ -460,7 +460,7 @@ BEGIN
               AND e.event_type LIKE ANY (s.patterns))
         THEN NEW END;
     END IF;
-    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain
+    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at, w.request INTO plain
     FROM events.outbox_owed w
     WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber
       AND NOT w.onward
@@ -472,6 +472,7 @@ BEGIN
         NEW.retry_count := plain.retry_count;
         NEW.last_error := plain.last_error;
         NEW.next_retry_at := plain.next_retry_at;
+        NEW.request := CASE WHEN plain.request IS NOT NULL THEN NEW.request END;
     END IF;
     RETURN NEW;
 END
@@ -492,6 +493,7 @@ AS $$
 DECLARE
     r RECORD;
     owed TID[];
+    stopped TID[];
 BEGIN
     IF cardinality(owed_ids) > 0 THEN -- a failure, or the end of one, changes the mirror
         PERFORM FROM events.outbox e
@@ -533,14 +535,33 @@ BEGIN
                               ORDER BY w.outbox_id FOR UPDATE)
                       FROM unnest(owed_ids, subscribers) o (id, name));
 
+        IF EXISTS (SELECT FROM events.outbox_stopped t WHERE t.outbox_id = ANY (owed_ids)) THEN
+            WITH barred AS (
+                UPDATE events.outbox_stopped t SET state = 'barred'
+                FROM unnest(owed_ids, subscribers, owed, delays_us) o (id, name, place, delay_us)
+                WHERE t.outbox_id = ANY (owed_ids) AND t.outbox_id = o.id AND t.subscriber = o.name
+                  AND o.delay_us = -2 AND t.state IN ('dead', 'discarded')
+                RETURNING o.place)
+            SELECT array_agg(b.place) INTO stopped FROM barred b;
+        END IF;
+
         IF cardinality(array_remove(owed, NULL)) > 0 THEN
-            DELETE FROM events.outbox_owed w
-            USING unnest(owed, old_counts, delays_us) o (place, old_count, delay_us)
-            WHERE w.ctid = o.place AND o.delay_us = -2
-              AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
-              AND (o.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
-                  SELECT FROM events.outbox_receipt c
-                  WHERE c.outbox_id = w.outbox_id AND c.subscriber = w.subscriber OFFSET 0));
+            WITH done AS (
+                DELETE FROM events.outbox_owed w
+                USING unnest(owed, old_counts, delays_us) o (place, old_count, delay_us)
+                WHERE w.ctid = o.place AND o.delay_us = -2 AND (o.place = ANY (stopped)
+                    OR (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                    AND (o.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                        SELECT FROM events.outbox_receipt c
+                        WHERE c.outbox_id = w.outbox_id AND c.subscriber = w.subscriber OFFSET 0)))
+                RETURNING w.subscriber, w.outbox_id)
+            UPDATE events.outbox_mark m SET served = COALESCE(m.served | b.bits, b.bits)
+            FROM (SELECT g.bits, (SELECT k.ctid FROM events.outbox_mark k
+                                  WHERE k.subscriber = g.subscriber AND k.block = g.block) AS place
+                  FROM (SELECT d.subscriber, d.outbox_id >> 10 AS block,
+                               bit_or(set_bit(0::bit(1024), (d.outbox_id & 1023)::int, 1)) AS bits
+                        FROM done d GROUP BY 1, 2) g OFFSET 0) b
+            WHERE m.ctid = b.place;
         END IF;
 
         IF -2 <> ANY (delays_us) THEN
@@ -872,12 +893,11 @@ BEGIN
             searched * int8multirange(int8range(LEAST(reached, newest), newest, '(]'));
     END IF;
 
-    -- An onward row asks for later events of whatever types the subscriber has when it is expanded.
     SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]'))
-                    FILTER (WHERE NOT w.onward), '{}'),
-           CASE WHEN count(*) = most OR bool_or(w.onward) THEN '{(,)}' ELSE '{}' END::int8multirange
+                    FILTER (WHERE w.request IS NULL), '{}'),
+           CASE WHEN count(*) = most THEN '{(,)}' ELSE '{}' END::int8multirange
     INTO owed_ids, maybe_owed_ids
-    FROM (SELECT o.outbox_id, o.onward FROM events.outbox_owed o
+    FROM (SELECT o.outbox_id, o.request FROM events.outbox_owed o
           WHERE o.subscriber = s.name ORDER BY o.next_retry_at LIMIT most) w;
 
     SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]')), '{}'),
@@ -976,10 +996,329 @@ END
 $$;
 -- +goose StatementEnd
 
--- 6. The order of commits, and the keys of scheduled events. db/schema explains these objects.
+-- 6. What operators have stopped. pg_restore --clean with an older backup leaves these tables.
+DROP TABLE IF EXISTS events.outbox_stopped, events.outbox_hold;
+
+CREATE TABLE events.outbox_stopped (
+    outbox_id   BIGINT NOT NULL,
+    subscriber  TEXT NOT NULL,
+    state       TEXT NOT NULL,
+    action      UUID NOT NULL,  -- in outbox_action
+    PRIMARY KEY (outbox_id, subscriber)
+);
+
+CREATE INDEX outbox_stopped_action_idx
+ON events.outbox_stopped (action);
+
+CREATE TABLE events.outbox_hold (
+    id          UUID NOT NULL,
+    subscriber  TEXT NOT NULL,
+    expires_at  TIMESTAMPTZ NOT NULL,
+    noticed     BIGINT NOT NULL DEFAULT 0,        -- the partitions whose workers have seen the hold
+    running     BIGINT[] NOT NULL DEFAULT '{}',   -- the events that they have in flight
+    PRIMARY KEY (id, subscriber)
+);
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_stop(subscriber_name TEXT, event_id BIGINT)
+RETURNS TABLE (state TEXT, action UUID)
+LANGUAGE sql STABLE
+AS $$
+    SELECT own.state, own.action
+    FROM (SELECT t.state, t.action FROM events.outbox_stopped t
+          WHERE t.outbox_id = ANY (ARRAY[event_id]) AND t.subscriber || '' IN (subscriber_name, '')
+          ORDER BY t.outbox_id DESC, t.subscriber DESC LIMIT 1) own
+    WHERE own.state <> 'spared'
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_clear_marks() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+AS $$
+DECLARE
+    b RECORD;
+BEGIN
+    IF TG_RELID = to_regclass('events.outbox_deleted') THEN
+        FOR b IN
+            SELECT s.name, g.block, g.bits
+            FROM events.outbox_subscriber s,
+                 (SELECT u.id >> 10 AS block,
+                         bit_or(set_bit(0::bit(1024), (u.id & 1023)::int, 1)) AS bits
+                  FROM unnest(NEW.ids) u (id) GROUP BY 1) g
+            ORDER BY 1, 2
+        LOOP
+            UPDATE events.outbox_mark m SET bits = m.bits & ~b.bits, served = m.served & ~b.bits
+            WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits & b.bits) > 0;
+            DELETE FROM events.outbox_mark m
+            WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits) = 0;
+        END LOOP;
+        DELETE FROM events.outbox_deleted d WHERE d.ctid = NEW.ctid;
+        RETURN NULL;
+    END IF;
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox') THEN -- the former table after a swap
+        RETURN NULL;
+    END IF;
+    IF TG_OP = 'TRUNCATE' THEN
+        DELETE FROM events.outbox_mark;
+        DELETE FROM events.outbox_receipt;
+        DELETE FROM events.outbox_stopped;
+        RETURN NULL;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_mark) THEN
+        -- A row has at most 1,024 blocks. The rows are in the order in which their bits are locked.
+        INSERT INTO events.outbox_deleted (ids)
+        SELECT array_agg(id) FROM gone GROUP BY id >> 20 ORDER BY id >> 20;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_receipt) THEN
+        DELETE FROM events.outbox_receipt r WHERE r.outbox_id = ANY (ARRAY(SELECT id FROM gone));
+    END IF;
+    DELETE FROM events.outbox_stopped t WHERE t.outbox_id = ANY (ARRAY(SELECT id FROM gone));
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_assign_request() RETURNS TRIGGER
+LANGUAGE plpgsql STABLE SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+BEGIN
+    IF TG_RELID = to_regclass('events.outbox_owed') THEN
+        NEW.request := COALESCE((
+            SELECT w.request FROM events.outbox_owed w
+            WHERE w.subscriber = ANY (ARRAY[NEW.subscriber]) AND w.onward
+              AND isfinite(w.next_retry_at)
+            ORDER BY w.subscriber, w.outbox_id LIMIT 1), md5(now()::text)::uuid);
+    END IF;
+    RETURN NEW;
+END
+$$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION events.outbox_assign_request() FROM PUBLIC;
+
+-- Stores the stops and the requests of the actions that earlier releases have only logged. In
+-- doubt, a delivery is stopped, and is no request. Publishers need not wait for the first part.
+-- `outbox migrate up` repeats this definition, for the actions that follow the migration.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_convert_log(stops BOOLEAN, requests BOOLEAN)
+RETURNS VOID
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM events.outbox_action a WHERE NOT a.stored) THEN
+        RETURN;
+    END IF;
+    PERFORM pg_advisory_xact_lock(x'726f7374'::int, 0); -- "rost": no deploy runs meanwhile
+
+    -- A record names a subscriber as it was called at that time. An empty name means the unnamed
+    -- group, or the whole event if that group lacked the type. If the subscriber has since lost the
+    -- type, the record also applies to those that have got it later.
+    IF stops THEN
+        WITH
+        history AS MATERIALIZED (
+            SELECT h.*, ARRAY(
+                SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                FROM unnest(COALESCE(h.types, '{*}')) t (name)) AS patterns,
+                CASE WHEN row_number() OVER w > 1 OR h.types = '{}' THEN h.recorded_at
+                     ELSE '-infinity' END AS began,
+                lead(h.recorded_at, 1, 'infinity') OVER w AS ended
+            FROM events.outbox_subscription h
+            WHERE h.forgotten_at IS NULL AND h.subscriber <> 'own-poller'
+            WINDOW w AS (PARTITION BY h.subscriber ORDER BY h.recorded_at)),
+        kinds AS MATERIALIZED (
+            SELECT a.id, a.verb, a.done_at, a.about, d.name, e.event_type, array_agg(e.id) AS ids,
+                   EXISTS (SELECT FROM events.outbox_action b
+                           WHERE b.id = a.id AND b.verb = 'withdraw-all') AS everyone
+            FROM events.outbox_action a
+            CROSS JOIN unnest(a.outbox_ids, a.subscribers) d (id, name)
+            JOIN events.outbox e ON e.id = d.id
+            WHERE NOT a.stored
+              AND a.verb IN ('pass', 'discard', 'retry', 'resend', 'restore', 'end')
+            GROUP BY a.id, a.done_at, d.name, e.event_type),
+        records AS (
+            SELECT k.id, k.verb, k.done_at, k.about, holder.name, holder.spared,
+                   unnest(k.ids) AS outbox_id
+            FROM kinds k
+            CROSS JOIN LATERAL (
+                SELECT COALESCE(array_agg(h.subscriber),
+                                ARRAY[COALESCE(NULLIF(k.name, 'own-poller'), '')])
+                FROM history h
+                WHERE k.done_at >= h.began AND k.done_at < h.ended AND (h.name = k.name
+                    OR k.name = '' AND h.group_name = '' AND k.event_type LIKE ANY (h.patterns))
+            ) named (names)
+            CROSS JOIN LATERAL (
+                SELECT n.name, false FROM unnest(named.names) n (name)
+                UNION
+                SELECT '', false WHERE k.everyone OR k.verb IN ('retry', 'resend', 'restore')
+                UNION
+                SELECT s.name, had.type FROM events.outbox_subscriber s, LATERAL (
+                    SELECT EXISTS (SELECT FROM history h
+                                   WHERE h.subscriber = s.name AND h.began <= k.done_at
+                                     AND k.event_type LIKE ANY (h.patterns))) had (type)
+                WHERE s.name <> ALL (named.names) AND s.types IS NOT NULL AND CASE
+                    WHEN had.type THEN k.verb = 'pass' AND (k.everyone OR '' = ANY (named.names))
+                    ELSE k.event_type LIKE ANY (s.patterns) AND NOT EXISTS (
+                        SELECT FROM events.outbox_subscriber g
+                        WHERE g.name = ANY (named.names) AND k.event_type LIKE ANY (g.patterns))
+                END
+            ) holder (name, spared)),
+        -- An end cancels the resend before it.
+        latest AS (
+            SELECT r.outbox_id, r.name,
+                   (array_agg(r.verb ORDER BY r.done_at DESC)
+                    FILTER (WHERE NOT r.spared))[1] AS verb,
+                   (array_agg(r.id ORDER BY r.spared, r.verb <> 'pass', r.done_at DESC))[1] AS id,
+                   bool_or(r.verb = 'pass' AND r.about ~ '^replayed') AS ended_replay,
+                   bool_or(r.verb IN ('pass', 'discard')) AS was_stopped
+            FROM (SELECT *, lead(verb) OVER (PARTITION BY outbox_id, name ORDER BY done_at) AS next
+                  FROM records) r
+            WHERE r.verb <> 'end' AND (r.verb, r.next) IS DISTINCT FROM ('resend', 'end')
+            GROUP BY 1, 2)
+        INSERT INTO events.outbox_stopped (outbox_id, subscriber, state, action)
+        SELECT l.outbox_id, l.name, CASE
+                   WHEN (l.verb IN ('pass', 'discard')) IS NOT TRUE THEN 'spared'
+                   WHEN w.next_retry_at = 'infinity' THEN 'dead'
+                   WHEN l.ended_replay OR w.outbox_id IS NOT NULL THEN 'spared'
+                   WHEN l.verb = 'discard' THEN 'discarded'
+                   WHEN NOT EXISTS (SELECT FROM events.outbox_bit(l.name, l.outbox_id))
+                        AND NOT EXISTS (SELECT FROM events.outbox e, events.outbox_subscriber s
+                                        WHERE e.id = l.outbox_id AND s.name = l.name
+                                          AND e.published_at < s.since)
+                   THEN 'dead'
+                   ELSE 'barred' END,
+               CASE WHEN l.verb = 'discard' AND t.state = 'dead' THEN t.action ELSE l.id END
+        FROM latest l
+        LEFT JOIN events.outbox_owed w ON w.outbox_id = l.outbox_id AND w.subscriber = l.name
+        LEFT JOIN events.outbox_stopped t ON t.outbox_id = l.outbox_id AND t.subscriber = l.name
+        WHERE CASE WHEN t.state IS NULL THEN l.was_stopped ELSE l.verb IS NOT NULL END
+        ON CONFLICT (outbox_id, subscriber)
+        DO UPDATE SET state = EXCLUDED.state, action = EXCLUDED.action;
+    END IF;
+    IF NOT requests THEN
+        RETURN;
+    END IF;
+
+    WITH
+    logged AS MATERIALIZED (
+        SELECT a.id, a.done_at, a.verb, d.id AS outbox_id, h.subscriber
+        FROM events.outbox_action a
+        CROSS JOIN unnest(a.outbox_ids, a.subscribers) d (id, name)
+        JOIN (SELECT DISTINCT ON (g.name) g.* FROM events.outbox_subscription g
+              WHERE g.forgotten_at IS NULL ORDER BY g.name, g.recorded_at DESC) h ON h.name = d.name
+        WHERE NOT a.stored AND (a.verb IN ('resend', 'end') OR a.about ~ '^replayed')),
+    -- replays: each with the last record of the subscriber's progress before it.
+    replays AS MATERIALIZED (
+        SELECT DISTINCT ON (a.id) a.id, a.done_at, h.subscriber, h.recorded_at, h.published_from,
+               h.unread + h.maybe_unread AS unread, h.owed + h.unclaimed AS owed, ARRAY(
+                   SELECT replace(regexp_replace(t.name, E'([\\\\%_])', E'\\\\\\1', 'g'), '*', '%')
+                   FROM unnest(COALESCE(h.types, '{*}')) t (name)) AS patterns
+        FROM events.outbox_action a
+        JOIN events.outbox_subscription n ON n.name = a.about AND n.forgotten_at IS NULL
+        JOIN events.outbox_subscription h ON h.subscriber = n.subscriber AND h.forgotten_at IS NULL
+        WHERE NOT a.stored AND a.verb = 'replay' AND h.published_from < 'infinity'
+        ORDER BY a.id, a.done_at, h.recorded_at > a.done_at, h.recorded_at DESC),
+    latest AS MATERIALIZED (
+        SELECT DISTINCT ON (l.outbox_id, l.subscriber) l.* FROM logged l
+        ORDER BY l.outbox_id, l.subscriber, l.done_at DESC),
+    requested AS (
+        UPDATE events.outbox_owed w SET request = found.id
+        FROM (SELECT o.outbox_id, o.subscriber, COALESCE(
+                  CASE WHEN l.verb = 'pass' OR l.verb = 'resend' AND t.state IS NULL THEN l.id END,
+                  (SELECT r.id FROM replays r, events.outbox e
+                   WHERE r.subscriber = o.subscriber AND e.id = o.outbox_id AND t.state IS NULL
+                     AND e.event_type LIKE ANY (r.patterns) AND NOT e.id <@ r.owed
+                     AND (NOT e.id <@ r.unread OR e.published_at < r.published_from
+                          OR o.last_error IS NULL AND o.next_retry_at > r.recorded_at
+                             AND EXISTS (SELECT FROM events.outbox_bit(o.subscriber, e.id)))
+                   ORDER BY r.done_at DESC LIMIT 1),
+                  CASE WHEN o.onward AND o.last_error IS NULL OR EXISTS (
+                      SELECT FROM events.outbox_subscription h
+                      WHERE h.subscriber = o.subscriber AND h.forgotten_at IS NULL
+                        AND o.outbox_id <@ h.owed AND o.outbox_id <@ h.inherited)
+                  THEN md5(now()::text)::uuid END) AS id
+              FROM events.outbox_owed o
+              LEFT JOIN latest l USING (outbox_id, subscriber)
+              LEFT JOIN events.outbox_stopped t USING (outbox_id, subscriber)
+              WHERE o.request IS NULL AND EXISTS (SELECT FROM replays UNION ALL SELECT FROM logged)
+              OFFSET 0) found
+        WHERE found.id IS NOT NULL
+          AND w.outbox_id = found.outbox_id AND w.subscriber = found.subscriber),
+    served AS (
+        UPDATE events.outbox_mark m SET served = COALESCE(m.served | b.bits, b.bits) & m.bits
+        FROM (SELECT l.subscriber, l.outbox_id >> 10 AS block,
+                     bit_or(set_bit(0::bit(1024), (l.outbox_id & 1023)::int, 1)) AS bits
+              FROM latest l LEFT JOIN events.outbox_owed w USING (outbox_id, subscriber)
+              WHERE l.verb = 'resend' AND w.onward IS NULL
+                AND NOT EXISTS (SELECT FROM events.outbox_stop(l.subscriber, l.outbox_id))
+              GROUP BY 1, 2) b
+        WHERE m.subscriber = b.subscriber AND m.block = b.block)
+    -- The history has listed requests as first deliveries, and does not say what a replay has sent.
+    UPDATE events.outbox_subscription h
+    SET owed = h.owed - doubtful.listed,
+        maybe_owed = h.maybe_owed + doubtful.ids,
+        inherited = h.inherited + h.ceded * doubtful.ids
+    FROM (SELECT u.subscriber, min(u.at) AS since, range_agg(u.ids) AS ids,
+                 COALESCE(range_agg(u.ids) FILTER (WHERE NOT lower_inf(u.ids)), '{}') AS listed
+          FROM (SELECT l.subscriber, l.done_at AS at,
+                       int8range(l.outbox_id, NULLIF(l.outbox_id, 9223372036854775807), '[]') AS ids
+                FROM logged l
+                UNION ALL
+                SELECT r.subscriber, r.recorded_at, int8range(NULL, (
+                    SELECT LEAST(max(e.id), 9223372036854775806) FROM events.outbox e), '(]')
+                FROM replays r) u
+          GROUP BY 1) doubtful
+    WHERE h.subscriber = doubtful.subscriber AND h.forgotten_at IS NULL
+      AND h.recorded_at >= doubtful.since;
+
+    UPDATE events.outbox_action a SET stored = true WHERE NOT a.stored;
+END
+$$;
+-- +goose StatementEnd
+
+-- A role may do with the new objects what it may do with owed rows and bits. Workers of schema 28
+-- need that too, because they call outbox_settle.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    statement TEXT;
+BEGIN
+    FOR statement IN
+        SELECT format('GRANT %s ON %s TO %s%s', a.privilege_type, o.objects,
+                      CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
+                      CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END)
+        FROM (SELECT c.relacl, 'events.outbox_stopped, events.outbox_hold'
+              FROM pg_catalog.pg_class c WHERE c.oid = 'events.outbox_owed'::regclass
+              UNION ALL
+              SELECT p.proacl, 'FUNCTION events.outbox_stop'
+              FROM pg_catalog.pg_proc p WHERE p.oid = 'events.outbox_bit'::regproc
+             ) o (acl, objects), aclexplode(o.acl) a
+    LOOP
+        EXECUTE statement;
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
+ALTER TABLE events.outbox_action ADD COLUMN IF NOT EXISTS stored BOOLEAN NOT NULL DEFAULT false;
+-- +goose StatementBegin
+DO $$
+BEGIN
+    PERFORM events.outbox_convert_log(stops => true, requests => false);
+END
+$$;
+-- +goose StatementEnd
+
+-- 7. Requests, the order of commits, and the keys of scheduled events. db/schema explains these
+-- objects.
 --
--- Publishers lock the two tables in any order. So each try gets both locks or releases them within
--- a second, before PostgreSQL would end a publisher for a deadlock.
+-- Publishers and workers lock these tables in any order. So each try gets all locks or releases
+-- them within a second, before PostgreSQL would end a publisher for a deadlock. The last two wait
+-- for the running transactional handlers.
 -- +goose StatementBegin
 DO $$
 DECLARE
@@ -996,6 +1335,8 @@ BEGIN
             last_try := try = 10;
             SET LOCAL lock_timeout = '40ms';
             LOCK TABLE events.outbox_scheduled IN SHARE ROW EXCLUSIVE MODE;
+            SET LOCAL lock_timeout = '400ms';
+            LOCK TABLE events.outbox_owed, events.outbox_mark IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
             IF last_try THEN
@@ -1008,6 +1349,24 @@ END
 $$;
 -- +goose StatementEnd
 SET LOCAL lock_timeout = '1s';
+
+ALTER TABLE events.outbox_owed ADD COLUMN IF NOT EXISTS request UUID;
+ALTER TABLE events.outbox_mark ADD COLUMN IF NOT EXISTS served BIT(1024);
+
+CREATE OR REPLACE TRIGGER outbox_assign_request
+BEFORE INSERT ON events.outbox_owed
+FOR EACH ROW
+WHEN (NEW.request IS NULL AND NEW.last_error IS NULL AND current_query() ~ 'name: ExpandOnward')
+EXECUTE FUNCTION events.outbox_assign_request();
+
+-- +goose StatementBegin
+DO $$
+BEGIN
+    PERFORM events.outbox_convert_log(stops => false, requests => true);
+END
+$$;
+-- +goose StatementEnd
+DROP FUNCTION events.outbox_convert_log;
 
 -- pg_restore --clean with an older backup leaves these tables, and the functions below.
 DROP TABLE IF EXISTS events.outbox_committing, events.outbox_moved;
@@ -1366,8 +1725,8 @@ BEGIN
             LOCK TABLE events.outbox IN ACCESS EXCLUSIVE MODE;
             last_try := try = 30;
             SET LOCAL lock_timeout = '40ms';
-            LOCK TABLE events.outbox_scheduled, events.outbox_owed, events.outbox_subscriber
-                IN ACCESS EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_scheduled, events.outbox_owed, events.outbox_subscriber,
+                events.outbox_mark, events.outbox_action IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
             IF last_try THEN
@@ -1395,7 +1754,61 @@ END
 $$;
 -- +goose StatementEnd
 
+-- Schema 28 reads stops and requests from the log.
+DROP FUNCTION events.outbox_assign_request, events.outbox_stop CASCADE;
+DROP TABLE events.outbox_stopped, events.outbox_hold;
+ALTER TABLE events.outbox_owed DROP COLUMN request;
+ALTER TABLE events.outbox_mark DROP COLUMN served;
+ALTER TABLE events.outbox_action DROP COLUMN stored;
+
 -- The functions of schema 28.
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION events.outbox_clear_marks() RETURNS TRIGGER
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+AS $$
+DECLARE
+    b RECORD;
+BEGIN
+    IF TG_RELID = to_regclass('events.outbox_deleted') THEN
+        FOR b IN
+            SELECT s.name, g.block, g.bits
+            FROM events.outbox_subscriber s,
+                 (SELECT u.id >> 10 AS block,
+                         bit_or(set_bit(0::bit(1024), (u.id & 1023)::int, 1)) AS bits
+                  FROM unnest(NEW.ids) u (id) GROUP BY 1) g
+            ORDER BY 1, 2
+        LOOP
+            UPDATE events.outbox_mark m SET bits = m.bits & ~b.bits
+            WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits & b.bits) > 0;
+            DELETE FROM events.outbox_mark m
+            WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits) = 0;
+        END LOOP;
+        DELETE FROM events.outbox_deleted d WHERE d.ctid = NEW.ctid;
+        RETURN NULL;
+    END IF;
+    IF TG_RELID IS DISTINCT FROM to_regclass('events.outbox') THEN -- the former table after a swap
+        RETURN NULL;
+    END IF;
+    IF TG_OP = 'TRUNCATE' THEN
+        DELETE FROM events.outbox_mark;
+        DELETE FROM events.outbox_receipt;
+        RETURN NULL;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_mark) THEN
+        -- A row has at most 1,024 blocks. The rows are in the order in which their bits are locked.
+        INSERT INTO events.outbox_deleted (ids)
+        SELECT array_agg(id) FROM gone GROUP BY id >> 20 ORDER BY id >> 20;
+    END IF;
+    IF EXISTS (SELECT FROM events.outbox_receipt) THEN
+        DELETE FROM events.outbox_receipt r WHERE r.outbox_id = ANY (ARRAY(SELECT id FROM gone));
+    END IF;
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_keep_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER

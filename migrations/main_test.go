@@ -120,7 +120,7 @@ func catalog(t *testing.T, db *pgtest.DB) []string {
 		SELECT concat_ws(' ', 'relation', name, relkind, relpersistence, (SELECT array_agg(o ORDER BY o) FROM unnest(reloptions) o)) FROM relation
 		UNION ALL
 		SELECT concat_ws(' ', 'column', r.name, a.attname, format_type(a.atttypid, a.atttypmod), a.attnotnull, a.attidentity, a.attstattarget, pg_get_expr(d.adbin, d.adrelid))
-		FROM relation r JOIN pg_attribute a ON a.attrelid = r.oid AND a.attnum > 0 LEFT JOIN pg_attrdef d ON d.adrelid = r.oid AND d.adnum = a.attnum
+		FROM relation r JOIN pg_attribute a ON a.attrelid = r.oid AND a.attnum > 0 AND NOT a.attisdropped LEFT JOIN pg_attrdef d ON d.adrelid = r.oid AND d.adnum = a.attnum
 		UNION ALL
 		SELECT concat_ws(' ', pg_get_indexdef(i.indexrelid), i.indisvalid) FROM pg_index i JOIN relation r ON r.oid = i.indexrelid
 		UNION ALL

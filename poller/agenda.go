@@ -69,7 +69,13 @@ func (l *fetchLoop) planReader(a *agenda, r *reader, fetchAt time.Time) {
 	if r.Name == "" { // A worker without subscribers leaves all events to others.
 		return
 	}
-	if r.backfilling {
+	if r.hold != nil {
+		if l.sweeping == r {
+			l.sweeping = nil // Let the other readers be swept.
+		}
+		return
+	}
+	if r.backfilling || l.expandsFirst(r) {
 		a.add(readplan.Preparing, r, r.prepareAt)
 		return
 	}

@@ -155,6 +155,7 @@ func (c *cluster) finish() {
 		db.commit(db.open[0])
 	}
 	db.pausedNames = nil
+	db.holds = nil
 	for _, s := range c.workers {
 		s.quiet = true
 		s.loop.statesFresh = false

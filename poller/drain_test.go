@@ -25,6 +25,7 @@ func TestDrainEndsWhenNothingCanBeDelivered(t *testing.T) {
 			s.step()
 		}
 		s.quiet = true
+		s.db.holds = nil // A drain waits for the end of a hold.
 		s.loop.memory.Close()
 		s.deliverAll()
 		for range uniform(12).Draw(t, "backlog") {

@@ -99,7 +99,7 @@ func (l *fetchLoop) planFetch(ctx context.Context, first *reader) (readers []*re
 	req.Limit = l.sizes[readplan.Fetching].Next(first.rowsThatFit(min(page, rows), req.MaxBytes))
 	candidates := append(make([]*reader, 0, len(l.readers)), first)
 	for _, r := range l.readers {
-		if r != first && !r.backfilling && r.lanes.CanShare() {
+		if r != first && !r.backfilling && r.hold == nil && !l.expandsFirst(r) && r.lanes.CanShare() {
 			candidates = append(candidates, r)
 		}
 	}

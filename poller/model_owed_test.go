@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/fetch"
+	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 	"github.com/outbox/outbox/poller/internal/settle"
@@ -184,6 +185,9 @@ func (db *modelDB) States(context.Context, []int32) (fetch.States, error) {
 			CaughtUp: db.caughtUp(sub.Name),
 		}
 		s.Since.Timestamptz = timestamp(1)
+		if hold := db.holds[sub.Name]; hold != nil {
+			s.Unnoticed = new(int64(^hold.partitions))
+		}
 		var times []int64
 		for _, d := range db.owed {
 			if d.subscriber == sub.Name {
@@ -214,6 +218,14 @@ func (db *modelDB) DueScanned(ctx context.Context, subscribers []string, scans [
 		list = append(list, readplan.Stored{Any: true, Due: due, Scanned: due && !dueAfter(*scans[i])})
 	}
 	return list, nil
+}
+
+func (db *modelDB) ReportHeld(_ context.Context, subscriber string, partitions partition.Set, running []int64) error {
+	if hold := db.holds[subscriber]; hold != nil {
+		hold.partitions |= partitions
+		hold.running = append(hold.running, running...)
+	}
+	return nil
 }
 
 func (db *modelDB) Workers(context.Context) (int64, error) { return 1, nil }

@@ -45,7 +45,9 @@ type modelDB struct {
 	closed map[string][]idrange.Span
 
 	pausedNames []string
-	others      partition.Set // the partitions that the querying worker does not hold
+	// holds has the partitions that have noticed each hold, and the events that they have reported.
+	holds  map[string]*holdReport
+	others partition.Set // the partitions that the querying worker does not hold
 }
 
 func (db *modelDB) ListensForRetries() bool { return db.notifiesRetries }

@@ -58,12 +58,22 @@ func (l *fetchLoop) expandReplays(ctx context.Context, r *reader) (progressed bo
 	if len(heads) == 0 {
 		r.replayWaitsFor = busy
 	}
-	if !r.backfilling { // After a backfill, the reader restarts and finds these rows anyway.
+	switch {
+	case r.backfilling: // After a backfill, the reader restarts and finds these rows anyway.
+	case l.cfg.Ordering != PerAggregate:
+		r.retries.Restart(time.Now())
+	default:
 		for _, h := range heads {
 			r.deferExpanded(h)
 		}
 	}
 	return len(heads) > 0, err
+}
+
+// expandsFirst reports whether the reader must expand its replays before it reads any event.
+// Without ordering, a new event does not wait for a replay, whose expansion would then repeat it.
+func (l *fetchLoop) expandsFirst(r *reader) bool {
+	return l.cfg.Ordering != PerAggregate && r.replayRequested && !r.paused && len(r.replayWaitsFor) == 0
 }
 
 // deferExpanded schedules the reload of a replay request that has just been expanded.

@@ -26,6 +26,7 @@ type reader struct {
 	retries readplan.Retries
 	ahead   readplan.Retries // see [fetchLoop.scanAhead]
 
+	hold          *holdReport            // nil unless a command holds the subscriber
 	behind        bool                   // there may be more rows to fetch
 	crowdedSince  time.Time              // zero unless the lanes are crowded; see pageSize
 	caughtUp      bool                   // the checkpoint had no event when it was last read

@@ -16,8 +16,8 @@ import (
 
 // These statements send all published events to the subscriber $1 again.
 const (
-	replayAll = `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-		SELECT min(id), $1, aggregate_type, aggregate_id, true FROM events.outbox GROUP BY 3, 4`
+	replayAll = `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, request)
+		SELECT min(id), $1, aggregate_type, aggregate_id, true, md5('replay')::uuid FROM events.outbox GROUP BY 3, 4`
 	resendAll = `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 		SELECT id, $1, aggregate_type, aggregate_id, false FROM events.outbox`
 	retryAll = `INSERT INTO events.outbox_owed

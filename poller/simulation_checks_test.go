@@ -22,6 +22,7 @@ func (s *simulation) finish() {
 	s.Log("finish")
 	s.quiet = true
 	s.db.pausedNames = nil
+	s.db.holds = nil
 	s.loop.statesFresh = false
 	needsSweep := s.foreignIDs || s.overlap || s.silentRedrive
 	if !needsSweep {

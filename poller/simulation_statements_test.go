@@ -10,6 +10,7 @@ import (
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/poller/internal/fetch"
 	"github.com/outbox/outbox/poller/internal/flow"
+	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
 	"github.com/outbox/outbox/poller/internal/readplan"
 )
@@ -99,6 +100,14 @@ func (s *simulation) States(ctx context.Context, peers []int32) (fetch.States, e
 	defer func(n int64) { s.erasuresRead = n }(s.db.erasures)
 	defer s.interleave()
 	return s.view().States(ctx, peers)
+}
+
+func (s *simulation) ReportHeld(ctx context.Context, subscriber string, partitions partition.Set, running []int64) error {
+	if err := s.beginStatement("report the running calls"); err != nil {
+		return err
+	}
+	defer s.interleave()
+	return s.db.ReportHeld(ctx, subscriber, partitions, running)
 }
 
 func (s *simulation) Workers(ctx context.Context) (int64, error) { return s.db.Workers(ctx) }

@@ -257,6 +257,13 @@ func (s *simulation) forceTask(t readplan.Task) {
 	r.lanes.HurryBlocked()
 	rows, bytes := r.lanes.Capacity()
 	switch {
+	case r.hold != nil:
+		a := agenda{now: time.Now().Add(never)}
+		loop.planReader(&a, r, time.Now())
+		if slices.Contains(a.ready[:], true) {
+			s.Fatalf("%s has the tasks %v during a hold", r.Name, a.ready)
+		}
+		return
 	case r.backfilling:
 		t = readplan.Preparing
 	case t == readplan.Preparing && !r.replayRequested,
@@ -286,6 +293,9 @@ func (s *simulation) sweepAll() {
 	s.loop.readMailbox()
 	s.loop.statesFresh = false
 	for _, r := range s.loop.readers {
+		if r.hold != nil {
+			continue
+		}
 		s.db.sweepOutside(r.Name)
 		r.caughtUp = s.db.caughtUp(r.Name)
 		r.swept = checkpoint.BeforeAll
@@ -379,7 +389,11 @@ func (s *simulation) externalAction() {
 	case 16:
 		s.redrive()
 	case 17:
-		s.togglePause()
+		if rapid.Bool().Draw(s.T, "hold") {
+			s.toggleHold()
+		} else {
+			s.togglePause()
+		}
 	case 18:
 		s.replay()
 	case 14:
@@ -460,6 +474,7 @@ func (s *simulation) startHandler() bool {
 func (s *simulation) checkStart(r *queue.Row) {
 	name := s.names()[r.Subscriber]
 	s.Logf("start %d of %d for %s", r.ID, r.Aggregate.ID[15], name)
+	s.checkHold(r)
 	if s.checkErased(r) {
 		return
 	}
@@ -649,6 +664,28 @@ func (s *simulation) togglePause() {
 		s.db.pausedNames = append(s.db.pausedNames, name)
 	}
 	s.cluster.redriven(s)
+}
+
+// toggleHold simulates a command that begins or ends its hold of a subscriber.
+func (s *simulation) toggleHold() {
+	name := pick(s, s.names())
+	if s.db.holds[name] != nil {
+		s.Logf("release %s", name)
+		delete(s.db.holds, name)
+	} else {
+		s.Logf("hold %s", name)
+		s.db.holds = map[string]*holdReport{name: {}}
+	}
+	s.cluster.redriven(s)
+}
+
+// checkHold fails if a call begins that the worker has not reported to the command that holds it.
+func (s *simulation) checkHold(e *queue.Row) {
+	name := s.names()[e.Subscriber]
+	hold := s.db.holds[name]
+	if hold != nil && !s.overlap && hold.partitions.Has(partition.Of(e.Aggregate.ID)) && !slices.Contains(hold.running, e.ID) {
+		s.Fatalf("event %d starts for %s during a hold", e.ID, name)
+	}
 }
 
 // replay simulates an operator who replays an aggregate to a subscriber, from a random event

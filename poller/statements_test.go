@@ -44,7 +44,7 @@ func TestTableMeansTheStatements(t *testing.T) {
 		t.Fatal(err)
 	}
 	sess := session.New(conn, int32(conn.PgConn().PID()), d.Pool, func(error) {})
-	from := &queue.Origin{ServerStart: tuned.ServerStarted.Time}
+	from := &queue.Origin{ServerStart: tuned.ServerStarted.Time, HandlerContext: t.Context()}
 	defer sess.StartWatchdog(t.Context())()
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := randomConfig(t, Ordering(uniform(2).Draw(t, "ordering")), 1+uniform(3).Draw(t, "subscribers"))
@@ -157,7 +157,7 @@ func (c *comparison) load() {
 		}
 	}
 	for _, o := range c.model.owed {
-		b.Queue("INSERT INTO events.outbox_owed VALUES ($1, $2, $3, $4, $5, 0, CASE WHEN $6 THEN 'no' END, $7)",
+		b.Queue("INSERT INTO events.outbox_owed VALUES ($1, $2, $3, $4, $5, 0, CASE WHEN $6 THEN 'no' END, $7, gen_random_uuid())",
 			o.id, o.subscriber, o.key.Type, o.key.ID, o.onward, o.failed, timestamp(o.retryAt))
 	}
 	c.must(c.conn.SendBatch(context.Background(), &b).Close())

@@ -24,7 +24,7 @@ const (
 	fleetInterval = 5 * time.Second
 )
 
-// readStates reads the subscribers' stored states, to learn of pauses, resumptions, replays and
+// readStates reads the subscribers' stored states, to learn of pauses, holds, replays and
 // erasures. Once per interval it also checks for due retries and updates [Stats.OldestPending].
 //
 // This is the only frequent statement of an idle loop. Its result shows whether a fetch, a sweep or
@@ -57,6 +57,9 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 			continue
 		}
 		l.applyState(r, *state)
+		if err := l.followHold(ctx, r, *state); err != nil {
+			return err
+		}
 		if pollDue {
 			due := state.Due && !r.paused // A resumption restarts the scan.
 			if due && r.hadDueRetries && r.lanes.WantsRetries() {
@@ -80,6 +83,9 @@ func (l *fetchLoop) readStates(ctx context.Context) error {
 	l.statesFresh = true
 	l.redriven = false
 	l.statesDueAt = l.statesPolledAt.Add(interval)
+	if slices.ContainsFunc(l.readers, func(r *reader) bool { return r.hold != nil }) {
+		l.statesDueAt = time.Now().Add(statesIntervalHeld)
+	}
 
 	// The last fetch of a burst may have postponed its read of the sequence.
 	if l.sequenceReadPending && l.needsSequenceRead(l.readers, now) {
@@ -179,9 +185,8 @@ func (r *reader) oldestAge(now time.Time) time.Duration {
 
 // applyState updates r from the subscriber's stored state.
 func (l *fetchLoop) applyState(r *reader, state fetch.State) {
-	changed := r.lanes.NoteErasures(state.Erasures)
-	if changed { // An operator may have set the bit of an event that is not fetched yet.
-		r.cursor.ForgetSpans()
+	if r.lanes.NoteErasures(state.Erasures) { // A stopped event may have blocked others.
+		r.restart()
 	}
 	r.since = queue.MomentOf(state.Since.Timestamptz)
 	r.caughtUp = state.CaughtUp

@@ -123,7 +123,7 @@ var harmlessCommands = []string{
 // harmlessKinds are the problems for which only harmlessCommands are suggested.
 var harmlessKinds = []status.ProblemKind{
 	status.ProblemDead, status.ProblemThrottled, status.ProblemDiffering, status.ProblemStarting,
-	status.ProblemStopping, status.ProblemOverdue, status.ProblemWithdrawn,
+	status.ProblemStopping, status.ProblemOverdue, status.ProblemWithdrawn, status.ProblemHold,
 }
 
 // A suggested command affects only the events of its problem.

@@ -20,6 +20,7 @@ func TestBareUUIDSelectsItsAggregate(t *testing.T) {
 	execSQL(t, db, `SELECT events.publish(t, k, state, '{"n": 1}')
 		FROM unnest($1::text[], $2::text[]) a(t, k), unnest('{Sent,Lost,Late}'::text[]) state`,
 		[]string{"invoice", "user", "cart", tenant, tenant, tenant, "tenant"}, []string{invoice, shared, shared, "1", "2", "3", tenant})
+	execSQL(t, db, "INSERT INTO events.outbox_subscriber (name, types) VALUES ('mail', '{*}')")
 	execSQL(t, db, `UPDATE events.outbox SET published_at = now() WHERE event_type = 'Sent';
 		UPDATE events.outbox SET retry_count = 10, next_retry_at = 'infinity' WHERE event_type = 'Lost';
 		UPDATE events.outbox SET retry_count = 1, next_retry_at = now() + interval '1 h' WHERE event_type = 'Late'`)

@@ -44,7 +44,7 @@ func TestMessagesPrintNoControlCodes(t *testing.T) {
 		{"events pass 1 --yes --subscriber app/mail§", "nothing was changed"},
 		{"events pass 2 --yes --subscriber app/mail§", "gave up 1 event"},
 		{"events pass --state unpublished --subscriber app/ledger§ --yes", "made 1 dead letter"},
-		{"dead retry --all --dry-run --type Paid§", "skipping 1 withdrawn event"},
+		{"dead retry --all --dry-run --type Paid§", "skipping 2 withdrawn events"},
 		{"dead retry --subscriber app/none --yes", "the known ones are"},
 		{"events list --subscriber app/none", "the known ones are"},
 		{"pause app/none", "the known ones are"},

@@ -143,6 +143,7 @@ func TestDrillFailingReceiver(t *testing.T) {
 	d.publishOrders(5, 5)
 	d.failed(3)
 	outboxOn(t, d.db, "events", "pass", "4713", "--yes").succeeds(t)
+	execSQL(t, d.db, "DELETE FROM events.outbox_stopped") // It is an ordinary dead letter now.
 
 	d.publishOrders(1, 3)
 	d.failed(6)

@@ -356,7 +356,9 @@ func (d *drill) ended(gone ...string) {
 		}
 		switch all := v.String(); {
 		case v.report.Verdict == "" || v.report.Verdict == status.Bad,
-			slices.ContainsFunc(v.report.Problems, func(p statuscmd.ProblemJSON) bool { return p.Kind != status.ProblemDead }),
+			slices.ContainsFunc(v.report.Problems, func(p statuscmd.ProblemJSON) bool {
+				return p.Kind != status.ProblemDead && p.Kind != status.ProblemWithdrawn
+			}),
 			d.probe != "" && (v.ready.Status != "ready" || v.ready.Degraded),
 			slices.ContainsFunc(gone, func(text string) bool { return strings.Contains(all, text) }):
 			return fmt.Errorf("the incident goes on:\n%s", v)

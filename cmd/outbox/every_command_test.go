@@ -108,6 +108,7 @@ func unfinishedWork(t *testing.T) *pgtest.DB {
 	execSQL(t, db, `SELECT events.publish('order', 1, t) FROM unnest('{Paid,Paid,Refund}'::text[]) t;
 		SELECT events.schedule('remind', '2999-01-01Z', 'order', 1, 'Remind')`)
 	do("events pass 2 --subscriber shop/mail --yes")
+	execSQL(t, db, "DELETE FROM events.outbox_stopped") // It is an ordinary dead letter now.
 	return db
 }
 

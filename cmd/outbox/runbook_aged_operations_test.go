@@ -147,6 +147,17 @@ var agedOperations = agedDrills{
 		a.expectDelivered(eventsBySubscriber{agedAnalytics: "now() - occurred_at < '7 days'"})
 		a.expectDead(agedDeadLetters)
 	},
+	"Rebuild a read model": func(t *testing.T, a *agedDrill) {
+		a.db.Exec(t, "CREATE TABLE totals ()")
+		a.services.start()
+		a.fill("billing/totals", agedAnalytics)
+		a.fill("2000-01-01", "7d")
+		for _, step := range []string{"pause", "replay", "TRUNCATE", "resume"} {
+			a.do(step)
+		}
+		a.expectDelivered(eventsBySubscriber{agedAnalytics: "now() - occurred_at < '7 days'"})
+		a.expectDead(agedDeadLetters)
+	},
 	"Withdraw events": drillWithdrawal,
 	"End a replay":    drillEndOfReplay,
 	"A receiver refuses everything": func(_ *testing.T, a *agedDrill) {

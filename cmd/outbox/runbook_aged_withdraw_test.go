@@ -4,7 +4,6 @@ package main
 
 import (
 	"regexp"
-	"strings"
 	"testing"
 )
 
@@ -21,17 +20,10 @@ func drillWithdrawal(t *testing.T, a *agedDrill) {
 		FROM generate_series(1, $1::int) i`, mistakes*11/10)
 	a.asOperator()
 
-	// The runbook shows one subscriber, and says to pause each one that the dry run names.
-	forBoth := func(step string) {
-		a.shell(step)
-		a.shell(strings.Replace(step, agedAnalytics, agedIndex, 1))
-	}
 	a.do("--dry-run", agedAnalytics+": 50,000 events", agedIndex+": 50,000 events")
-	forBoth(a.take("pause"))
-	a.services.start()
 	action := printedAction(t, a.shell(a.take("pass"), "made 100,000 dead letters"))
+	a.services.start()
 	a.pay(10)
-	forBoth(a.take("resume"))
 	a.expectDelivered(forEverySubscriber(isGood))
 	a.expectDead(agedDeadLetters + 2*mistakes)
 
@@ -49,10 +41,8 @@ func drillEndOfReplay(_ *testing.T, a *agedDrill) {
 	a.shell("outbox subscriber replay " + agedLedger + " --since 41d")
 	a.pay(10) // These wait behind the replay of order/42, and must not end with it.
 	a.fill(agedAnalytics, agedLedger)
-	a.do("pause")
-	a.services.start()
 	a.do("pass", "out of a replay or resend")
-	a.do("resume")
+	a.services.start()
 	a.expectDelivered(forEverySubscriber("id > (SELECT max(id) - 10 FROM events.outbox)"))
 	a.expectDead(agedDeadLetters)
 }

@@ -91,7 +91,8 @@ func TestDocumentedRecovery(t *testing.T) {
 			w.shell(retry)
 			analytics.gets(t, "1")
 			w.settled(0)
-			w.shell(resend)
+			w.shell(resend, "no subscriber lacks them")
+			w.shell(resend + " --subscriber billing/analytics")
 			analytics.gets(t, "1 1")
 		},
 		"Emptying the outbox": func(t *testing.T, w *walkthrough) {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -160,11 +159,9 @@ func TestWithdrawalAfterItsDiscard(t *testing.T) {
 		s.deploy(moved, "")
 		s.do("dead retry --yes "+action, "no events match", "events resend "+action)
 
-		// Ending the resend restores the withdrawal.
+		// The undo makes first deliveries, which the end of a replay leaves alone.
 		s.do("events resend --yes "+action, "sending 2 events again")
-		s.do("events pass --state replayed --yes", "took 2 events out")
-		s.answer(2, "other", "discarded, withdrawn")
-		s.do("events resend --yes "+action, "sending 2 events again")
+		s.do("events pass --state replayed --yes", "no events match")
 		s.deploy(moved, "2 4")
 		s.answer(2, "other", "delivered")
 		s.do("events resend --yes "+action, "no events match")
@@ -211,7 +208,8 @@ func TestWithdrawalNamesWhatItLeaves(t *testing.T) {
 	s.publish("Wrong", "Wrong")
 	execSQL(t, s.db, `SELECT events.schedule(t || ' 1', now() + interval '1 day', 'order', 1, t, '{}')
 			FROM unnest('{Wrong,Paid}'::text[]) t`)
-	s.do("events pass 1 --yes")
+	execSQL(t, s.db, `INSERT INTO events.outbox_owed
+		SELECT id, 'app/mail', aggregate_type, aggregate_id, false, 10, 'refused', 'infinity' FROM events.outbox WHERE id = 1`)
 	const scheduled = "`outbox scheduled cancel 'Wrong 1'`"
 	if said := s.do("events pass --type Wrong --yes", "pending will still be sent", scheduled); strings.Contains(said, "still") {
 		t.Errorf("a pass without --state has its notes on standard output: %s", said)
@@ -223,19 +221,6 @@ func TestWithdrawalNamesWhatItLeaves(t *testing.T) {
 	if listed := s.do("events list --state withdrawn"); strings.Count(listed, "withdrawn") != 2 {
 		t.Errorf("want two withdrawn events:\n%s", listed)
 	}
-}
-
-// The previous release has logged a withdrawal as a pass, without a row that marks it.
-func TestWithdrawalOfThePreviousRelease(t *testing.T) {
-	s := newStory(t)
-	s.deploy("mail=Wrong", "")
-	s.publish("Wrong")
-	action := s.withdraw("")
-	execSQL(t, s.db, "DELETE FROM events.outbox_action WHERE verb <> 'pass'")
-	s.sendByFilters("mail", "skipping 1 withdrawn event")
-	s.deploy("mail=Wrong", "")
-	s.do("dead retry --yes " + action)
-	s.deploy("mail=Wrong", "1")
 }
 
 func TestEndingAReplayTakesNoFirstDelivery(t *testing.T) {
@@ -277,7 +262,7 @@ func TestEndingAReplayAfterAMove(t *testing.T) {
 	s.answer(1, "other", "not_subscribed")
 }
 
-// A replay's failures end with it. Those of first deliveries and of earlier requests stay.
+// A replay's failures end with it. Those of first deliveries stay.
 func TestEndingAReplayThatHasFailed(t *testing.T) {
 	s := newStory(t)
 	s.deploy("mail=Paid", "")
@@ -288,10 +273,11 @@ func TestEndingAReplayThatHasFailed(t *testing.T) {
 	s.publish("Paid")
 	s.do("subscriber replay @mail --since 1d --yes", "2 events")
 	s.do("events pass 2 4 --yes")
-	s.do("events pass --state replayed --yes", "took 2 events out")
+	s.do("events pass --state replayed --yes", "took 3 events out")
 	s.deploy("mail=Paid", "")
-	s.do("dead retry --all --yes", "retrying 2 events")
-	s.deploy("mail=Paid", "1 4")
+	s.do("dead retry --all --yes", "skipping 1 withdrawn event")
+	s.do("dead retry 4 --yes")
+	s.deploy("mail=Paid", "4")
 }
 
 func TestWithdrawalAndReplayFollowAGroupsName(t *testing.T) {
@@ -321,29 +307,6 @@ func TestRetryForADroppedType(t *testing.T) {
 	s.do("dead retry 1 --yes", "the subscriber of 1 event is missing, or has dropped the type")
 }
 
-// The previous release's replay sent discarded events, and did not record its start.
-func TestWithdrawalThatThePreviousReleaseHasReplayed(t *testing.T) {
-	s := newStory(t)
-	s.deploy("mail=Wrong", "")
-	s.publish("Wrong")
-	s.do("dead discard --yes " + s.withdraw(""))
-	execSQL(t, s.db, `INSERT INTO events.outbox_action (verb, operator, about, outbox_ids, subscribers, replayed_since)
-		VALUES ('replay', 'ana', 'app/mail', '{}', '{}', now() - interval '1 day')`)
-	s.answer(1, "mail", "delivered")
-}
-
-// The previous release has replayed a discarded event, and has ended that replay with a pass.
-func TestWithdrawalInAReplayThatThePreviousReleaseHasEnded(t *testing.T) {
-	s := newStory(t)
-	s.deploy("mail=Wrong", "")
-	s.publish("Wrong")
-	s.do("dead discard --yes " + s.withdraw(""))
-	execSQL(t, s.db, "INSERT INTO events.outbox_owed SELECT id, 'app/mail', aggregate_type, aggregate_id, true FROM events.outbox")
-	s.do("events pass 1 --yes")
-	s.sendByFilters("mail", "skipping 1 withdrawn event")
-	s.deploy("mail=Wrong", "")
-}
-
 func TestWithdrawalWhoseEventsAreArchived(t *testing.T) {
 	s := newStory(t)
 	s.deploy("mail=Wrong", "")
@@ -362,9 +325,9 @@ func TestWithdrawalBesideAReplay(t *testing.T) {
 	s.deploy("mail=Wrong", "1")
 	s.do("subscriber replay @mail --since 1d --yes")
 	s.publish("Wrong")
-	s.withdraw("", "only taken out of it", "made 1 dead letter, and took 1 event out")
+	s.withdraw("", "made 1 dead letter, and took 1 event out")
 	s.deploy("mail=Wrong", "")
-	s.answer(1, "mail", "delivered")
+	s.answer(1, "mail", "delivered, withdrawn")
 	s.answer(2, "mail", "outstanding, withdrawn")
 }
 
@@ -383,11 +346,58 @@ func TestWaitForStoppedEvents(t *testing.T) {
 	}
 }
 
-func TestWithdrawalNamesRunningSubscribers(t *testing.T) {
+func TestWithdrawalOfDeliveredEvents(t *testing.T) {
+	inStories(t, func(s operatorStory) {
+		s.deploy("mail=Paid,Wrong", "")
+		s.publish("Wrong", "Paid")
+		s.deploy("mail=Paid,Wrong", "1 2")
+		s.publish("Wrong")
+		first := s.withdraw("", "made 1 dead letter", "Already delivered: 1 matching event", "mail got 1 event: 1")
+		all := printedActionFlag.FindString(s.do("events pass --state all --type Wrong --yes", "kept 1 delivered event from replays"))
+		s.do("events pass --state all --type Wrong --yes", "no events match")
+		s.answer(1, "mail", "delivered, withdrawn")
+		s.sendByFilters("mail", "skipping 2 withdrawn events")
+		s.deploy("mail=Paid,Wrong", "2")
+		s.deploy("mail=Paid,Wrong late=Paid,Wrong --since=1d", "2")
+
+		s.do("events resend --yes "+all, "replays no longer skip 1 delivered event")
+		s.deploy("late=Paid,Wrong mail=Paid,Wrong", "")
+		s.do("dead retry --yes " + first)
+		s.deploy("late=Paid,Wrong mail=Paid,Wrong", "3")
+		s.do("subscriber replay @mail --since 1d --yes", "3 events")
+	})
+}
+
+// Two withdrawals of a partly delivered event keep it from later subscribers until both are undone.
+func TestUndoOfOneOfTwoWithdrawals(t *testing.T) {
+	t.Parallel()
+	for undone, command := range []string{"dead retry --yes ", "events resend --yes "} {
+		t.Run(command, func(t *testing.T) {
+			s := newStory(t)
+			s.deploy("ledger=Wrong mail=Wrong", "")
+			s.do("pause @mail")
+			s.publish("Wrong")
+			s.deploy("mail=Wrong ledger=Wrong", "1")
+			actions := []string{s.withdraw("", "made 1 dead letter")}
+			actions = append(actions, printedActionFlag.FindString(s.do("events pass --state all --type Wrong --yes")))
+			s.do(command + actions[undone])
+			s.deploy("mail=Wrong ledger=Wrong late=Wrong --since=1d", "")
+		})
+	}
+}
+
+// A resend by id undoes a discard. Only --subscriber repeats the event for another subscriber.
+func TestResendOfADiscardedEvent(t *testing.T) {
 	s := newStory(t)
-	receiver := newAnswering(t, http.StatusInternalServerError)
-	startWorker(t, s.db, s.group.flag(), "--sink", "mail="+receiver.URL)
-	s.publish("Wrong")
-	eventually(t, s.db, 1, "SELECT count(*) FROM events.outbox_failures")
-	s.withdraw("", "Running, and not paused: app/mail.", "still running can succeed")
+	s.deploy("mail=Paid ledger=Paid", "")
+	s.publish("Paid")
+	s.do("events pass 1 --subscriber @mail --yes")
+	s.deploy("mail=Paid ledger=Paid", "1")
+	s.do("dead discard --all --yes", "no events match", "dead discard --action")
+	s.do("dead discard 1 --yes")
+	s.do("events resend 1 --yes", "sending 1 event")
+	s.deploy("ledger=Paid mail=Paid", "1")
+	s.do("events resend 1 --yes", "no subscriber lacks them")
+	s.do("events resend 1 --subscriber @ledger --yes")
+	s.deploy("mail=Paid ledger=Paid", "1")
 }

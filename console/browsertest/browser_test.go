@@ -247,14 +247,18 @@ func TestIncident(t *testing.T) {
 	b.press(t, pass)
 	b.wantText(t, submit, "1")
 	b.press(t, submit)
-	b.do(t, chromedp.WaitVisible(chromedp.CSS(".sum .state.dead")))
+	b.do(t, chromedp.WaitVisible(chromedp.CSS(".sum .state.withdrawn")))
 
-	// Third problem: the dead letters, of which there are now three.
+	// Third problem: two dead letters, and the one that is now withdrawn.
 	b.do(t, b.to("events?state=dead"))
 	b.press(t, `.list-head a[href*="do=discard"]`)
-	b.do(t, chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "3"))
+	b.do(t, chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "2"))
 	b.press(t, submit)
-	b.wantText(t, ".notice", "3")
+	b.wantText(t, ".notice", "2")
+	b.do(t, b.to("events?state=withdrawn"))
+	b.press(t, `.list-head a[href*="do=discard"]`)
+	b.press(t, submit)
+	b.wantText(t, ".notice", "1")
 	b.do(t, b.to(""))
 	b.waitFor(t, `document.querySelector("[data-verdict=well]") !== null && document.querySelector(".problem") === null`)
 	b.wantNoErrors(t, "the incident")

@@ -13,6 +13,7 @@ CREATE TABLE events.outbox_mark (
                 REFERENCES events.outbox_subscriber (name) ON UPDATE CASCADE ON DELETE CASCADE,
     block       BIGINT NOT NULL,     -- id >> 10
     bits        BIT(1024) NOT NULL,  -- at id & 1023
+    served      BIT(1024),           -- the events that it has received through an owed row
     PRIMARY KEY (subscriber, block)
 ) WITH (fillfactor = 50);
 
@@ -27,6 +28,7 @@ CREATE TABLE events.outbox_owed (
     retry_count     INTEGER NOT NULL DEFAULT 0,
     last_error      TEXT,
     next_retry_at   TIMESTAMPTZ NOT NULL DEFAULT NOW(),  -- infinity: a dead letter
+    request         UUID,              -- the replay or resend; NULL for a first delivery
     PRIMARY KEY (outbox_id, subscriber)
 );
 
@@ -48,6 +50,7 @@ WHERE onward AND isfinite(next_retry_at);
 --   1. An event does not count as having no subscriber if a subscriber wants it, even a missing
 --      one. A row reader gets no such event, so it counts only if it has marked the event.
 --   2. An onward row replaces a plain row. ON CONFLICT DO NOTHING would lose the later events.
+--      A first delivery remains one.
 CREATE FUNCTION events.outbox_check_owed() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
@@ -70,7 +73,7 @@ BEGIN
               AND e.event_type LIKE ANY (s.patterns))
         THEN NEW END;
     END IF;
-    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain
+    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at, w.request INTO plain
     FROM events.outbox_owed w
     WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber
       AND NOT w.onward
@@ -82,6 +85,7 @@ BEGIN
         NEW.retry_count := plain.retry_count;
         NEW.last_error := plain.last_error;
         NEW.next_retry_at := plain.next_retry_at;
+        NEW.request := CASE WHEN plain.request IS NOT NULL THEN NEW.request END;
     END IF;
     RETURN NEW;
 END
@@ -223,7 +227,8 @@ $$;
 --
 -- A success can arrive late. It must not delete an owed row that is newer than its fetch, such as a
 -- resend, unless a receipt proves that the row was served. The receipt stays if the event is still
--- owed or its type was dropped, because the subscriber can then get the event again.
+-- owed or its type was dropped, because the subscriber can then get the event again. If an operator
+-- has stopped the delivery during the call, the success counts.
 -- rule:pending
 CREATE FUNCTION events.outbox_settle(
     first_ids BIGINT[], last_ids BIGINT[], identities BYTEA, server TIMESTAMPTZ,
@@ -238,6 +243,7 @@ AS $$
 DECLARE
     r RECORD;
     owed TID[];
+    stopped TID[];
 BEGIN
     IF cardinality(owed_ids) > 0 THEN -- a failure, or the end of one, changes the mirror
         PERFORM FROM events.outbox e
@@ -279,14 +285,33 @@ BEGIN
                               ORDER BY w.outbox_id FOR UPDATE)
                       FROM unnest(owed_ids, subscribers) o (id, name));
 
+        IF EXISTS (SELECT FROM events.outbox_stopped t WHERE t.outbox_id = ANY (owed_ids)) THEN
+            WITH barred AS (
+                UPDATE events.outbox_stopped t SET state = 'barred'
+                FROM unnest(owed_ids, subscribers, owed, delays_us) o (id, name, place, delay_us)
+                WHERE t.outbox_id = ANY (owed_ids) AND t.outbox_id = o.id AND t.subscriber = o.name
+                  AND o.delay_us = -2 AND t.state IN ('dead', 'discarded')
+                RETURNING o.place)
+            SELECT array_agg(b.place) INTO stopped FROM barred b;
+        END IF;
+
         IF cardinality(array_remove(owed, NULL)) > 0 THEN
-            DELETE FROM events.outbox_owed w
-            USING unnest(owed, old_counts, delays_us) o (place, old_count, delay_us)
-            WHERE w.ctid = o.place AND o.delay_us = -2
-              AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
-              AND (o.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
-                  SELECT FROM events.outbox_receipt c
-                  WHERE c.outbox_id = w.outbox_id AND c.subscriber = w.subscriber OFFSET 0));
+            WITH done AS (
+                DELETE FROM events.outbox_owed w
+                USING unnest(owed, old_counts, delays_us) o (place, old_count, delay_us)
+                WHERE w.ctid = o.place AND o.delay_us = -2 AND (o.place = ANY (stopped)
+                    OR (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                    AND (o.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                        SELECT FROM events.outbox_receipt c
+                        WHERE c.outbox_id = w.outbox_id AND c.subscriber = w.subscriber OFFSET 0)))
+                RETURNING w.subscriber, w.outbox_id)
+            UPDATE events.outbox_mark m SET served = COALESCE(m.served | b.bits, b.bits)
+            FROM (SELECT g.bits, (SELECT k.ctid FROM events.outbox_mark k
+                                  WHERE k.subscriber = g.subscriber AND k.block = g.block) AS place
+                  FROM (SELECT d.subscriber, d.outbox_id >> 10 AS block,
+                               bit_or(set_bit(0::bit(1024), (d.outbox_id & 1023)::int, 1)) AS bits
+                        FROM done d GROUP BY 1, 2) g OFFSET 0) b
+            WHERE m.ctid = b.place;
         END IF;
 
         IF -2 <> ANY (delays_us) THEN

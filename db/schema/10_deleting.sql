@@ -100,8 +100,8 @@ CREATE TABLE events.outbox_deleted (
 );
 ALTER TABLE events.outbox_deleted REPLICA IDENTITY FULL; -- under a publication, a DELETE needs one
 
--- Removes the bits and receipts of deleted events. Otherwise a new event with the same id would
--- count as delivered.
+-- Removes the bits, receipts and stops of deleted events. Otherwise a new event with the same id
+-- would count as delivered or stopped.
 CREATE FUNCTION events.outbox_clear_marks() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
@@ -119,7 +119,7 @@ BEGIN
                   FROM unnest(NEW.ids) u (id) GROUP BY 1) g
             ORDER BY 1, 2
         LOOP
-            UPDATE events.outbox_mark m SET bits = m.bits & ~b.bits
+            UPDATE events.outbox_mark m SET bits = m.bits & ~b.bits, served = m.served & ~b.bits
             WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits & b.bits) > 0;
             DELETE FROM events.outbox_mark m
             WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits) = 0;
@@ -133,6 +133,7 @@ BEGIN
     IF TG_OP = 'TRUNCATE' THEN
         DELETE FROM events.outbox_mark;
         DELETE FROM events.outbox_receipt;
+        DELETE FROM events.outbox_stopped;
         RETURN NULL;
     END IF;
     IF EXISTS (SELECT FROM events.outbox_mark) THEN
@@ -143,6 +144,7 @@ BEGIN
     IF EXISTS (SELECT FROM events.outbox_receipt) THEN
         DELETE FROM events.outbox_receipt r WHERE r.outbox_id = ANY (ARRAY(SELECT id FROM gone));
     END IF;
+    DELETE FROM events.outbox_stopped t WHERE t.outbox_id = ANY (ARRAY(SELECT id FROM gone));
     RETURN NULL;
 END
 $$;

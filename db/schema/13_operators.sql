@@ -32,7 +32,8 @@ CREATE TABLE events.outbox_type (
     seen_at          TIMESTAMPTZ NOT NULL DEFAULT NOW()
 );
 
--- The log of operators' actions. An action has a row for each of its transactions.
+-- The log of operators' actions. An action has a row for each of its transactions. It only records
+-- who did what: the effects are in outbox_owed and outbox_stopped.
 CREATE TABLE events.outbox_action (
     id              UUID NOT NULL DEFAULT gen_random_uuid(),
     done_at         TIMESTAMPTZ NOT NULL DEFAULT clock_timestamp(),
@@ -42,6 +43,7 @@ CREATE TABLE events.outbox_action (
     outbox_ids      BIGINT[] NOT NULL,
     subscribers     TEXT[] NOT NULL,  -- one for each id; empty for the whole event
     replayed_since  TIMESTAMPTZ,      -- where a replay began; only in a finished replay's last row
+    stored          BOOLEAN NOT NULL DEFAULT false,  -- false: see migrations/convert.go
     PRIMARY KEY (id, done_at)
 );
 

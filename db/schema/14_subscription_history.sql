@@ -1,16 +1,14 @@
 -- THE HISTORY OF SUBSCRIPTIONS
 --
 -- A bit does not distinguish a delivered event from a skipped one. Outbox infers the difference
--- from the types that the subscriber had at the time, and from the operators' actions in
--- outbox_action. internal/operate/delivery has the rules. A move or merge also reads the history,
--- to learn which events a subscriber has handled.
+-- from the types that the subscriber had at the time, unless outbox_mark.served or outbox_stopped
+-- has the answer. internal/operate/delivery has the rules. A move, a merge and a withdrawal also
+-- read the history, to learn which events a subscriber has handled.
 --
 -- The result is `unknown`, with a reason, if the history is not enough to decide:
 --   - The subscriber finished with the event before the history began. The history begins when its
 --     table is created, and begins again if `outbox migrate up` repairs its triggers or tables.
---   - The subscriber skipped the event, but a later replay may have included it. This doubt arises
---     if the replay was interrupted, if the replay also covers an earlier event of the aggregate,
---     or if the aggregate has more than 1,000 earlier events.
+--   - The subscriber skipped the event, but a replay under schema 28 may have included it.
 --   - The subscriber added or removed the event's type while its backlog was too complex to record.
 --     That happens at 10,000 rows in `outbox_owed`, 10,000 events without a subscriber, or 10,000
 --     gaps between the ids of the backlog.
@@ -19,19 +17,18 @@
 --   - The event was a dead letter in its own row when the subscriber stopped being a row reader.
 --   - A forgotten subscriber of the same name may have received the event, or the event's id may
 --     have been reused.
---   - The event's own row shows ten failures, and `published_at` was then set without a recorded
---     retry or discard.
+--   - The event's own row shows ten failures, and a row reader's `published_at` was then set.
 --
 -- The result can be wrong after a change that the history does not record:
---   - You changed `published_at`, `outbox_mark`, `outbox_owed` or `outbox_action` by hand, or put
+--   - You changed `published_at`, `outbox_mark`, `outbox_owed` or `outbox_stopped` by hand, or put
 --     an event back with its old id.
 --   - Your own poller handled events after a worker had registered its types. A rollback of an
 --     upgrade can have the same effect.
 --   - A worker crashed or lost its session while it handled the event, and the next worker added or
 --     removed the event's type.
 
--- One row for each time that a subscriber was registered, returned, changed its types or name, or
--- began a replay. It records which events were undelivered at that moment. An event was read under
+-- One row for each time that a subscriber was registered, returned, or changed its types or
+-- name. It records which first deliveries were outstanding at that moment. An event was read under
 -- the last row at whose start it was unread: its id is in `unread`, and its published_at is NULL or
 -- at least published_from. The archive deletes the rows that are older than all events.
 CREATE TABLE events.outbox_subscription (
@@ -104,12 +101,11 @@ BEGIN
             searched * int8multirange(int8range(LEAST(reached, newest), newest, '(]'));
     END IF;
 
-    -- An onward row asks for later events of whatever types the subscriber has when it is expanded.
     SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]'))
-                    FILTER (WHERE NOT w.onward), '{}'),
-           CASE WHEN count(*) = most OR bool_or(w.onward) THEN '{(,)}' ELSE '{}' END::int8multirange
+                    FILTER (WHERE w.request IS NULL), '{}'),
+           CASE WHEN count(*) = most THEN '{(,)}' ELSE '{}' END::int8multirange
     INTO owed_ids, maybe_owed_ids
-    FROM (SELECT o.outbox_id, o.onward FROM events.outbox_owed o
+    FROM (SELECT o.outbox_id, o.request FROM events.outbox_owed o
           WHERE o.subscriber = s.name ORDER BY o.next_retry_at LIMIT most) w;
 
     SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]')), '{}'),

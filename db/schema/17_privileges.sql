@@ -7,7 +7,7 @@ DO $$
 DECLARE
     readers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION events.outbox_ranges, '
         || 'events.outbox_bit, events.outbox_checkpoint, events.outbox_backlog, '
-        || 'events.outbox_failed';
+        || 'events.outbox_failed, events.outbox_stop';
     workers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION events.outbox_blockers, '
         || 'events.outbox_scan, events.outbox_advance, events.outbox_fence';
     schedulers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION

@@ -354,43 +354,45 @@ WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
 ORDER BY o.id, s.name;
 
 -- name: ResendBatch :many
--- Adds an owed row for each given delivery, and returns the new rows. FOR KEY SHARE waits for a
--- concurrent archive run, so that a deleted event is skipped instead of violating the foreign key.
+-- Adds an owed row for each given delivery, and returns the new rows. `request` is NULL for first
+-- deliveries. Run LockEvents first.
 -- Indexes: outbox_pkey, outbox_owed_pkey, outbox_receipt_pkey.
 WITH
 -- sent: the new owed rows.
 sent AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT o.id, s.name, o.aggregate_type, o.aggregate_id, false
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, request
+    )
+    SELECT
+        o.id, delivery.subscriber, o.aggregate_type, o.aggregate_id, false,
+        sqlc.narg(request)::uuid
     FROM (
         SELECT
             unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
             unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
     ) delivery
     JOIN events.outbox o ON o.id = delivery.id
-    JOIN events.outbox_subscriber s ON s.name = delivery.subscriber
-    ORDER BY o.id, s.name
-    FOR KEY SHARE OF o
+    ORDER BY 1, 2
     ON CONFLICT DO NOTHING
-    RETURNING outbox_id, subscriber
+    RETURNING outbox_id, subscriber, request
 ),
--- receipts: deletes leftover receipts, which would make a transactional handler skip the event.
+-- receipts: deletes leftover receipts, which would make a transactional handler skip a request.
 receipts AS (
     DELETE FROM events.outbox_receipt r
     USING sent
     WHERE r.outbox_id = sent.outbox_id
         AND r.subscriber = sent.subscriber
+        AND sent.request IS NOT NULL
 )
 SELECT sent.outbox_id, sent.subscriber
 FROM sent;
 
--- name: BatchesOfAction :many
--- Returns the deliveries that an action has changed, in one row for each of its transactions.
+-- name: SubscribersOfAction :many
+-- Returns the subscribers that an action has named.
 -- Index: outbox_action_pkey.
-SELECT a.done_at, a.outbox_ids, a.subscribers
+SELECT DISTINCT unnest(a.subscribers)::text AS subscriber
 FROM events.outbox_action a
-WHERE a.id = sqlc.arg(id)
-ORDER BY a.done_at;
+WHERE a.id = sqlc.arg(id);
 
 -- name: FirstOfAction :one
 -- Returns the first row of an action, except for the row that marks a withdrawal.
@@ -402,19 +404,8 @@ WHERE a.id = sqlc.arg(id)
 ORDER BY a.done_at
 LIMIT 1;
 
--- name: TypesOfAction :many
--- Returns the distinct pairs of a subscriber and an event type among an action's deliveries.
--- Indexes: outbox_action_pkey, outbox_pkey.
-SELECT DISTINCT u.subscriber::text AS subscriber, o.event_type
-FROM (
-    SELECT unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber
-    FROM events.outbox_action a
-    WHERE a.id = sqlc.arg(id)
-) u
-JOIN events.outbox o ON o.id = u.id;
-
 -- name: ActionProgress :one
--- Counts the deliveries of a recorded action by their current state. The rest are still in
+-- Counts the deliveries of a retry or resend by their current state. The rest are still in
 -- progress. failed_ids has up to five examples.
 --
 --   published  No owed row is left, and no operator has removed it.
@@ -423,55 +414,44 @@ JOIN events.outbox o ON o.id = u.id;
 --   stopped    An operator has passed, discarded or ended it, or has removed its subscriber. What
 --              follows a later resend belongs to that resend.
 --
--- A delivery with an empty subscriber belongs to the unnamed group, so named groups are ignored for
--- it. The parallel arrays say which subscribers (`holders`) can now have the deliveries of a
--- recorded name and event type. The one with an owed row counts, or else the first. The query scans
--- the log for later actions.
--- rule:pending
--- Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey,
--- outbox_mark_pkey.
+-- A delivery with an empty subscriber is a row failure. The query scans the log for later actions.
+-- Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
 WITH
--- registered: the subscribers' names.
-registered AS MATERIALIZED (
+-- history: the names of the subscribers, and the first deliveries that moves have given them since.
+history AS MATERIALIZED (
     SELECT
-        COALESCE(array_agg(s.name), '{}') AS names,
-        COALESCE(array_agg(s.name) FILTER (WHERE s.group_name <> ''), '{}') AS named
-    FROM events.outbox_subscriber s
+        h.subscriber, h.forgotten_at, array_agg(DISTINCT h.name) AS names,
+        max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}') AS retired,
+        range_agg(r.ids) AS taken
+    FROM events.outbox_subscription h
+    LEFT JOIN LATERAL unnest(h.owed) AS r (ids)
+        ON h.published_from = 'infinity' AND h.recorded_at > sqlc.arg(began_at)::timestamptz
+    WHERE (h.forgotten_at < sqlc.arg(began_at)::timestamptz) IS NOT TRUE
+    GROUP BY h.subscriber, h.forgotten_at
 ),
--- changed: the action's deliveries, under today's subscribers.
+-- changed: the action's deliveries, with the subscribers that can have them today.
 changed AS MATERIALIZED (
     SELECT
-        u.id, u.done_at, o.id IS NULL AS gone, o.event_type, o.published_at,
-        o.next_retry_at = 'infinity' AS dead_row,
-        h.holders || u.subscriber AS names,
-        COALESCE(
-            CASE WHEN cardinality(h.holders) > 1 THEN (
-                SELECT min(x.subscriber)
-                FROM events.outbox_owed x
-                WHERE x.outbox_id = u.id
-                    AND x.subscriber || '' = ANY (h.holders)
-            ) END,
-            h.holders[1],
-            u.subscriber
-        ) AS subscriber
+        u.id, u.subscriber, u.done_at, o.id IS NULL AS gone, o.published_at, o.next_retry_at,
+        holders.names || u.subscriber AS names, holders.forgotten,
+        o.event_type LIKE ANY (holders.patterns) AS wanted
     FROM (
         SELECT a.done_at, unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber
         FROM events.outbox_action a
-        WHERE a.id = sqlc.arg(id)
+        WHERE a.id = sqlc.arg(id) AND a.verb <> 'restore'
     ) u
     LEFT JOIN events.outbox o ON o.id = u.id
-    LEFT JOIN (
-        SELECT k.name, k.event_type, array_agg(k.holder) AS holders
-        FROM (
-            SELECT
-                unnest(sqlc.arg(names)::text[]) AS name,
-                unnest(sqlc.arg(event_types)::text[]) AS event_type,
-                unnest(sqlc.arg(holders)::text[]) AS holder
-        ) k
-        GROUP BY k.name, k.event_type
-    ) h ON h.name = u.subscriber AND h.event_type = o.event_type
+    CROSS JOIN LATERAL (
+        SELECT
+            array_agg(h.subscriber) AS names, max(s.patterns) AS patterns,
+            bool_and(h.forgotten_at IS NOT NULL AND h.retired IS NOT TRUE) AS forgotten
+        FROM history h
+        LEFT JOIN events.outbox_subscriber s ON s.name = h.subscriber
+        WHERE u.subscriber = ANY (h.names) OR u.id <@ h.taken
+            OR u.subscriber = '' AND s.group_name = ''
+    ) holders
 ),
--- later: the later actions on those deliveries. They may use a name that no longer exists.
+-- later: the later actions on those deliveries. After a move, they use the taker's name.
 later AS MATERIALIZED (
     SELECT
         c.id, c.subscriber,
@@ -486,11 +466,7 @@ later AS MATERIALIZED (
             AND b.done_at > sqlc.arg(began_at)::timestamptz
     ) l
     JOIN changed c ON c.id = l.id AND c.done_at < l.done_at
-    CROSS JOIN registered r
-    WHERE l.subscriber = ANY (c.names)
-        OR '' IN (l.subscriber, c.subscriber)
-            AND l.subscriber <> ALL (r.named) AND c.subscriber <> ALL (r.named)
-        OR l.subscriber <> '' AND l.subscriber <> ALL (r.names)
+    WHERE l.subscriber = ANY (c.names) OR c.subscriber <> '' AND c.wanted IS NOT TRUE
     GROUP BY c.id, c.subscriber
 ),
 -- states: the state of each delivery.
@@ -499,54 +475,30 @@ states AS (
         c.id,
         CASE
             WHEN c.gone THEN 'gone'
-            WHEN l.removed THEN 'stopped'
-            WHEN w.outbox_id IS NULL AND c.subscriber <> ''
-            THEN CASE WHEN c.subscriber = ANY (r.names) THEN 'published' ELSE 'stopped' END
-            WHEN w.outbox_id IS NULL
-                AND c.published_at IS NOT NULL
-                AND NOT EXISTS (
-                    SELECT FROM events.outbox_owed x
-                    WHERE x.outbox_id = c.id
-                        AND x.subscriber <> ALL (r.named)
-                )
-                -- Otherwise it is only kept for a missing subscriber that has not handled it.
-                AND (
-                    SELECT bool_or(s.missing_since IS NULL) OR bool_and(
-                        s.missing_since IS NULL
-                        OR c.published_at < s.since
-                        OR EXISTS (SELECT FROM events.outbox_bit(s.name, c.id))
-                    )
-                    FROM events.outbox_subscriber s
-                    WHERE s.group_name = ''
-                        AND c.event_type LIKE ANY (s.patterns)
-                ) IS NOT FALSE
+            WHEN l.removed OR c.forgotten THEN 'stopped'
+            WHEN w.dead IS NULL AND (c.subscriber <> '' OR c.published_at IS NOT NULL)
             THEN 'published'
+            WHEN l.passed AND COALESCE(w.dead, c.next_retry_at = 'infinity') THEN 'stopped'
             WHEN EXISTS (
                 SELECT FROM events.outbox_attempt t
                 WHERE t.outbox_id = c.id
                     AND t.ended_at >= c.done_at
-                    AND (
-                        t.subscriber = c.subscriber
-                        OR c.subscriber = '' AND t.subscriber <> ALL (r.named)
-                    )
+                    AND t.subscriber = ANY (c.names || w.names)
             )
             THEN 'failed'
-            WHEN l.passed AND COALESCE(w.next_retry_at = 'infinity', c.dead_row) THEN 'stopped'
-            -- The unnamed group's dead letters can also be owed rows of its subscribers.
-            WHEN l.passed AND c.subscriber = '' AND c.published_at IS NOT NULL
-                AND (
-                    SELECT bool_and(x.next_retry_at IS NOT DISTINCT FROM 'infinity')
-                    FROM events.outbox_owed x
-                    WHERE x.outbox_id = c.id
-                        AND x.subscriber <> ALL (r.named)
-                )
-            THEN 'stopped'
             ELSE 'left'
         END AS state
     FROM changed c
-    CROSS JOIN registered r
     LEFT JOIN later l ON l.id = c.id AND l.subscriber = c.subscriber
-    LEFT JOIN events.outbox_owed w ON w.outbox_id = c.id AND w.subscriber = c.subscriber
+    CROSS JOIN LATERAL (
+        SELECT bool_and(x.next_retry_at = 'infinity') AS dead, array_agg(x.subscriber) AS names
+        FROM events.outbox_owed x
+        WHERE x.outbox_id = c.id
+            AND (
+                x.subscriber || '' = ANY (c.names) OR x.request = sqlc.arg(id)
+                OR x.request IS NOT NULL AND c.wanted IS NOT TRUE
+            )
+    ) w
 )
 SELECT
     count(*) AS events,

@@ -23,8 +23,8 @@ SELECT
 -- scanned (looked), the last id scanned, and the ids that match the filter. Filters without an
 -- index are computed as a column, so that LIMIT bounds the work even if nothing matches.
 --
--- `state` refers to the event's own row: 'all', 'published', 'unpublished' or 'dead'. Run
--- TuneLookups first.
+-- `state` refers to the event's own row: 'all', 'published', 'unpublished' or 'dead', or
+-- 'stoppable' for an unpublished one without a failure. Run TuneLookups first.
 -- Index, depending on the filter: outbox_dead_idx, outbox_unpublished_idx, outbox_aggregate_idx or
 -- outbox_pkey.
 SELECT
@@ -42,6 +42,7 @@ FROM (
         SELECT
             s.id,
             (sqlc.arg(state)::text <> 'published' OR s.published_at IS NOT NULL)
+                AND (sqlc.arg(state)::text <> 'stoppable' OR s.next_retry_at IS NULL)
                 AND (
                     sqlc.narg(event_type)::text IS NULL
                     OR s.event_type = sqlc.narg(event_type)::text
@@ -101,6 +102,7 @@ FROM (
         SELECT
             s.id,
             (sqlc.arg(state)::text <> 'published' OR s.published_at IS NOT NULL)
+                AND (sqlc.arg(state)::text <> 'stoppable' OR s.next_retry_at IS NULL)
                 AND (
                     sqlc.narg(event_type)::text IS NULL
                     OR s.event_type = sqlc.narg(event_type)::text
@@ -214,6 +216,7 @@ CROSS JOIN LATERAL (
 -- name: MatchOwedOldest :many
 -- Returns the event ids of the oldest owed rows that match a filter, up to page_size for each
 -- subscriber. The state 'waiting' selects rows that have not failed, such as those of a replay.
+-- 'stoppable' leaves out the dead letters that no deploy would revive.
 -- Indexes: outbox_owed_due_idx for names and dead letters, outbox_owed_pkey, and outbox_pkey for a
 -- filter by type or age.
 WITH RECURSIVE
@@ -254,6 +257,15 @@ CROSS JOIN LATERAL (
                 AND w.next_retry_at < 'infinity'
                 AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
             OR sqlc.arg(state)::text = 'dead' AND w.next_retry_at = 'infinity'
+            OR sqlc.arg(state)::text = 'replayed' AND w.request IS NOT NULL
+            OR sqlc.arg(state)::text = 'stoppable' AND (
+                w.next_retry_at < 'infinity' OR w.subscriber = ''
+                OR w.last_error = sqlc.arg(unwanted)::text
+            )
+        )
+        AND (
+            NOT sqlc.arg(skip_stopped)::boolean OR w.next_retry_at < 'infinity'
+            OR NOT EXISTS (SELECT FROM events.outbox_stop(w.subscriber, w.outbox_id))
         )
         AND (
             sqlc.narg(aggregate_type)::text IS NULL
@@ -342,6 +354,15 @@ CROSS JOIN LATERAL (
                 AND w.next_retry_at < 'infinity'
                 AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
             OR sqlc.arg(state)::text = 'dead' AND w.next_retry_at = 'infinity'
+            OR sqlc.arg(state)::text = 'replayed' AND w.request IS NOT NULL
+            OR sqlc.arg(state)::text = 'stoppable' AND (
+                w.next_retry_at < 'infinity' OR w.subscriber = ''
+                OR w.last_error = sqlc.arg(unwanted)::text
+            )
+        )
+        AND (
+            NOT sqlc.arg(skip_stopped)::boolean OR w.next_retry_at < 'infinity'
+            OR NOT EXISTS (SELECT FROM events.outbox_stop(w.subscriber, w.outbox_id))
         )
         AND (
             sqlc.narg(aggregate_type)::text IS NULL
@@ -445,7 +466,7 @@ WHERE o.id = sqlc.arg(id);
 -- still be waiting for the event: see admin_states.sql. `|| ''` keeps the planner from looking up
 -- each pair.
 -- Index: outbox_owed_pkey.
-SELECT w.outbox_id, w.subscriber, w.retry_count, w.last_error, w.next_retry_at
+SELECT w.outbox_id, w.subscriber, w.retry_count, w.last_error, w.next_retry_at, w.request
 FROM events.outbox_owed w
 WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
     AND w.subscriber || '' = ANY (sqlc.arg(subscribers)::text[])

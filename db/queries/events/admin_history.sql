@@ -124,14 +124,15 @@ END;
 -- Logs one batch of an operator's action. outbox_ids and subscribers are parallel arrays. `about`
 -- says how the events were selected, or names the subscriber of a replay. An empty operator
 -- defaults to the session's role.
-INSERT INTO events.outbox_action (id, verb, operator, about, outbox_ids, subscribers)
+INSERT INTO events.outbox_action (id, verb, operator, about, outbox_ids, subscribers, stored)
 VALUES (
     sqlc.arg(id),
     sqlc.arg(verb),
     COALESCE(NULLIF(sqlc.arg(operator)::text, ''), session_user),
     sqlc.arg(about),
     sqlc.arg(outbox_ids),
-    sqlc.arg(subscribers)
+    sqlc.arg(subscribers),
+    true
 );
 
 -- name: LockAction :exec

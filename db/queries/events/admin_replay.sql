@@ -9,8 +9,7 @@
 --   - It is not a dead letter of the subscriber (next_retry_at = 'infinity').
 --   - It is not withheld: a dead letter of the service's previous poller that the subscriber has
 --     skipped (see admin_adoption.sql).
---   - It is not withdrawn. Once its dead letter is discarded, only the operators' log says so,
---     which an expansion does not read. So no onward row may precede such an event: see ExpandPast.
+--   - No operator has stopped it (events.outbox_stop).
 --
 -- db/queries/README.md explains the terms and the planner hints.
 
@@ -63,8 +62,8 @@ FROM (
 
 -- name: FirstSince :many
 -- Finds the replayable events that occurred at or after the given time. For each aggregate it
--- returns the first id and the number of events, without those in `withdrawn`. It scans type by
--- type, so that the index can skip all older events. Run TuneLookups first.
+-- returns the first id and the number of events, and apart from them the events that are stopped.
+-- It scans type by type, so that the index can skip all older events. Run TuneLookups first.
 -- rule:pending
 -- Index: outbox_event_type_occurred_idx.
 WITH RECURSIVE
@@ -89,8 +88,9 @@ types AS (
 )
 SELECT
     o.aggregate_type, o.aggregate_id,
-    min(o.id)::bigint AS id,
-    count(*) AS events
+    COALESCE(min(o.id) FILTER (WHERE stop.state IS NULL), 0)::bigint AS id,
+    count(*) FILTER (WHERE stop.state IS NULL) AS events,
+    (array_agg(o.id) FILTER (WHERE stop.state IS NOT NULL))::bigint[] AS stopped
 FROM (
     SELECT t.event_type, u.name, u.since, u.withheld
     FROM types t
@@ -107,7 +107,8 @@ CROSS JOIN LATERAL (
     ORDER BY e.occurred_at
     OFFSET 0
 ) o
-WHERE (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
+LEFT JOIN LATERAL events.outbox_stop(s.name, o.id) AS stop (state, action) ON true
+WHERE stop.state IS NOT NULL OR (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
     AND (o.published_at < s.since OR EXISTS (SELECT FROM events.outbox_bit(s.name, o.id)))
     AND NOT EXISTS (
         SELECT FROM events.outbox_owed x
@@ -116,7 +117,6 @@ WHERE (o.next_retry_at IS NULL OR NOT o.id <@ s.withheld)
             AND x.next_retry_at = 'infinity'
         OFFSET 0
     )
-    AND o.id NOT IN (SELECT unnest(sqlc.arg(withdrawn)::bigint[]))
 GROUP BY o.aggregate_type, o.aggregate_id
 ORDER BY min(o.id);
 
@@ -127,11 +127,13 @@ ORDER BY min(o.id);
 -- with all dead letters of the subscriber.
 -- rule:pending
 -- Indexes: outbox_aggregate_idx, outbox_owed_pkey or outbox_owed_due_idx, outbox_mark_pkey.
-INSERT INTO events.outbox_owed AS d (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+INSERT INTO events.outbox_owed AS d (
+    outbox_id, subscriber, aggregate_type, aggregate_id, onward, request
+)
 SELECT
     first_event.id,
     sqlc.arg(subscriber)::text,
-    request.aggregate_type, request.aggregate_id, true
+    request.aggregate_type, request.aggregate_id, true, sqlc.arg(action)::uuid
 FROM (
     SELECT
         unnest((SELECT sqlc.arg(aggregate_types)::text[])) AS aggregate_type,
@@ -155,13 +157,14 @@ CROSS JOIN LATERAL (
                 AND x.next_retry_at = 'infinity'
             OFFSET 0
         )
+        AND NOT EXISTS (SELECT FROM events.outbox_stop(s.name, o.id))
     ORDER BY o.aggregate_type, o.id
     LIMIT 1
     FOR KEY SHARE OF o
 ) first_event
 ORDER BY first_event.id
 ON CONFLICT (outbox_id, subscriber) DO UPDATE
-SET onward = true;
+SET onward = true, request = CASE WHEN d.request IS NOT NULL THEN EXCLUDED.request END;
 
 -- name: ForgetReplayedReceipts :exec
 -- Deletes the receipts of the events that ReplayFrom has requested. A transactional handler that
@@ -198,34 +201,21 @@ WHERE s.name = sqlc.arg(subscriber)::text
         SELECT FROM events.outbox_owed x
         WHERE x.outbox_id = r.outbox_id
             AND x.subscriber = s.name
-            AND x.next_retry_at = 'infinity'
+            AND (x.next_retry_at = 'infinity' OR x.request IS NULL)
         OFFSET 0
-    );
-
--- name: ReplayingSubscribers :many
--- Returns the subscribers that have an onward row.
--- Index: outbox_owed_onward_idx.
-SELECT s.name, (s.since = 'infinity')::boolean AS row_reader
-FROM events.outbox_subscriber s
-WHERE EXISTS (
-    SELECT FROM events.outbox_owed w
-    WHERE w.subscriber = s.name
-        AND w.onward
-        AND isfinite(w.next_retry_at)
-);
+    )
+    AND NOT EXISTS (SELECT FROM events.outbox_stop(s.name, r.outbox_id));
 
 -- name: ExpandPast :exec
 -- Takes the given deliveries out of the replays that would reach them. It expands each onward row
 -- up to the last given event of its aggregate, and writes a new onward row after that. Existing
--- owed rows stay. Run LockOnward first.
---
--- Unlike ExpandOnward, it cannot wait for the events in flight. So it also queues the pending ones,
--- and the last event that the replay delivers is still the aggregate's newest.
+-- owed rows stay. Hold the subscribers, and run LockOnward first.
+-- rule:pending
 -- Indexes: outbox_pkey, outbox_owed_aggregate_idx, outbox_owed_pkey, outbox_aggregate_idx.
 WITH
 -- lane: the given events of each aggregate and subscriber, and the onward rows that reach them.
 lane AS MATERIALIZED (
-    SELECT g.*, s.patterns, s.since, s.withheld, onward.ids AS onward_ids
+    SELECT g.*, s.patterns, s.since, s.withheld, onward.ids AS onward_ids, onward.request
     FROM (
         SELECT
             o.aggregate_type, o.aggregate_id, delivery.subscriber,
@@ -246,8 +236,11 @@ lane AS MATERIALIZED (
     ) g
     JOIN events.outbox_subscriber s ON s.name = g.subscriber
     CROSS JOIN LATERAL (
-        SELECT ARRAY(
-            SELECT w.outbox_id
+        SELECT
+            array_agg(h.outbox_id) AS ids,
+            COALESCE((array_agg(h.request))[1], gen_random_uuid()) AS request
+        FROM (
+            SELECT w.outbox_id, w.request
             FROM events.outbox_owed w
             WHERE w.aggregate_type = ANY (ARRAY[g.aggregate_type])
                 AND w.aggregate_id = g.aggregate_id
@@ -256,21 +249,20 @@ lane AS MATERIALIZED (
                 AND w.next_retry_at < 'infinity'
                 AND w.onward IS NOT FALSE
             ORDER BY w.aggregate_type, w.outbox_id
-        ) AS ids
-        OFFSET 0
+        ) h
     ) onward
-    WHERE onward.ids <> '{}'
+    WHERE onward.ids IS NOT NULL
 ),
 -- heads: those onward rows. `stays` is as in ExpandOnward.
 heads AS MATERIALIZED (
     SELECT
         w.outbox_id, l.subscriber, w.outbox_id <@ l.ids AS given,
-        w.last_error IS NOT NULL
+        w.last_error IS NOT NULL OR w.request IS NULL
             OR (SELECT e.event_type FROM events.outbox e WHERE e.id = h.id) LIKE ANY (l.patterns)
             AS stays
     FROM lane l, unnest(l.onward_ids) AS h (id)
     CROSS JOIN LATERAL (
-        SELECT x.outbox_id, x.last_error
+        SELECT x.outbox_id, x.last_error, x.request
         FROM events.outbox_owed x
         WHERE x.outbox_id = ANY (ARRAY[h.id])
             AND x.subscriber || '' = l.subscriber
@@ -278,7 +270,7 @@ heads AS MATERIALIZED (
         OFFSET 0
     ) w
 ),
--- plain: turns the heads that stay into plain rows. DeleteRequested deletes the given ones.
+-- plain: turns the heads that stay into plain rows. The caller changes the given ones.
 plain AS (
     UPDATE events.outbox_owed w
     SET onward = false
@@ -290,13 +282,15 @@ plain AS (
 -- unwanted: deletes the other heads.
 unwanted AS (
     DELETE FROM events.outbox_owed w
-    WHERE w.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM heads h WHERE NOT h.stays))
+    WHERE w.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM heads h WHERE NOT h.given))
         AND (w.outbox_id, w.subscriber) IN (
             SELECT h.outbox_id, h.subscriber FROM heads h WHERE NOT h.stays
         ) IS TRUE
 )
-INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-SELECT n.id, l.subscriber, l.aggregate_type, l.aggregate_id, n.id > l.last_id
+INSERT INTO events.outbox_owed (
+    outbox_id, subscriber, aggregate_type, aggregate_id, onward, request
+)
+SELECT n.id, l.subscriber, l.aggregate_type, l.aggregate_id, n.id > l.last_id, l.request
 FROM lane l
 CROSS JOIN LATERAL (
     VALUES
@@ -312,10 +306,9 @@ CROSS JOIN LATERAL (
         AND e.id <= span.to_id
         AND NOT e.id <@ l.ids
         AND e.event_type LIKE ANY (l.patterns)
-        AND (
-            e.next_retry_at IS NULL
-            OR NOT e.id <@ l.withheld AND (l.since < 'infinity' OR e.published_at IS NOT NULL)
-        )
+        AND (e.next_retry_at IS NULL OR NOT e.id <@ l.withheld)
+        AND (e.published_at < l.since OR EXISTS (SELECT FROM events.outbox_bit(l.subscriber, e.id)))
+        AND NOT EXISTS (SELECT FROM events.outbox_stop(l.subscriber, e.id))
         AND NOT EXISTS (
             SELECT FROM events.outbox_owed x
             WHERE x.outbox_id = ANY (ARRAY[e.id])
@@ -331,86 +324,28 @@ ORDER BY 1, 2
 ON CONFLICT (outbox_id, subscriber) DO NOTHING;
 
 -- name: DeleteRequested :exec
--- Deletes the owed rows of the given deliveries. Those rows have blocked their aggregates, and a
--- worker resumes an aggregate only when it finds a due row. So the next pending event gets one,
--- unless another owed row comes first. Run ExpandPast and LockParts first.
--- rule:pending
--- Indexes: outbox_owed_pkey, outbox_aggregate_idx, outbox_mark_pkey.
-WITH
--- chosen: the given deliveries.
-chosen AS MATERIALIZED (
-    SELECT
-        unnest((SELECT sqlc.arg(ids)::bigint[])) AS id,
-        unnest((SELECT sqlc.arg(subscribers)::text[])) AS subscriber
-),
--- deleted: deletes their rows.
-deleted AS (
-    DELETE FROM events.outbox_owed w
-    WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-        AND (w.outbox_id, w.subscriber) IN (SELECT c.id, c.subscriber FROM chosen c) IS TRUE
-    RETURNING w.outbox_id, w.subscriber, w.aggregate_type, w.aggregate_id
-)
-INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-SELECT n.id, lane.subscriber, lane.aggregate_type, lane.aggregate_id, false
-FROM (
-    SELECT d.subscriber, d.aggregate_type, d.aggregate_id, min(d.outbox_id) AS first_id
-    FROM deleted d
-    GROUP BY d.subscriber, d.aggregate_type, d.aggregate_id
-) lane
-JOIN events.outbox_subscriber s ON s.name = lane.subscriber
-CROSS JOIN LATERAL (
-    SELECT e.id
-    FROM events.outbox e
-    WHERE e.aggregate_type = ANY (ARRAY[lane.aggregate_type])
-        AND e.aggregate_id = lane.aggregate_id
-        AND e.id > lane.first_id
-        AND (e.id, s.name) NOT IN (SELECT c.id, c.subscriber FROM chosen c)
-        AND COALESCE(
-            (
-                SELECT w.next_retry_at < 'infinity'
-                FROM events.outbox_owed w
-                WHERE w.outbox_id = ANY (ARRAY[e.id])
-                    AND w.subscriber || '' = s.name
-                ORDER BY w.outbox_id
-            ),
-            e.event_type LIKE ANY (s.patterns)
-                AND COALESCE(e.published_at, 'infinity') >= s.since
-                AND (e.next_retry_at IS NULL OR s.since < 'infinity')
-                AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
-        )
-    ORDER BY e.aggregate_type, e.id
-    LIMIT 1
-) n
-ORDER BY 1, 2
-ON CONFLICT (outbox_id, subscriber) DO NOTHING;
-
--- name: WantedAmong :many
--- Returns the given events that are of the subscriber's types. `recent` says whether an event
--- occurred at or after the given time, and in_row whether a failure in its own row would apply.
--- Index: outbox_pkey.
-SELECT
-    e.id, e.aggregate_type, e.aggregate_id,
-    (e.occurred_at >= sqlc.arg(since)::timestamptz)::boolean AS recent,
-    (s.since = 'infinity' AND e.published_at IS NULL)::boolean AS in_row
-FROM events.outbox e
-JOIN events.outbox_subscriber s
-    ON s.name = sqlc.arg(subscriber)::text
-    AND e.event_type LIKE ANY (s.patterns)
-WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[]);
+-- Deletes the owed rows of the given deliveries. Run ExpandPast and LockParts first.
+-- Index: outbox_owed_pkey.
+DELETE FROM events.outbox_owed w
+WHERE w.outbox_id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+    AND (w.outbox_id, w.subscriber) IN (
+        SELECT
+            unnest((SELECT sqlc.arg(ids)::bigint[])),
+            unnest((SELECT sqlc.arg(subscribers)::text[]))
+    ) IS TRUE;
 
 -- name: RecordReplayEnd :exec
 -- Logs that a replay has queued all events since the given time, by copying the log row of its last
--- batch. A replay that found no events has no such row, so nothing is logged. The copy's done_at is
--- one microsecond later, not now(), because RequestsOf treats all events up to done_at as replayed.
+-- batch. A replay that found no events has no such row, so nothing is logged.
 -- Index: outbox_action_pkey.
 INSERT INTO events.outbox_action (
-    id, done_at, verb, operator, about, outbox_ids, subscribers, replayed_since
+    id, done_at, verb, operator, about, outbox_ids, subscribers, replayed_since, stored
 )
 SELECT
     a.id,
     a.done_at + interval '1 microsecond',
     a.verb, a.operator, a.about, a.outbox_ids, a.subscribers,
-    sqlc.arg(since)::timestamptz
+    sqlc.arg(since)::timestamptz, true
 FROM events.outbox_action a
 WHERE a.id = sqlc.arg(action)::uuid
 ORDER BY a.done_at DESC

@@ -9,6 +9,7 @@
 --   own_poller  Whether it is the placeholder for the poller that the service ran before it adopted
 --               Outbox. See admin_adoption.sql.
 --   served      Whether a worker is running it now, and so holds the lock of HoldSubscribers.
+--   held_until  When the last hold of a command expires, if it has one.
 --   owed        Whether it has a live owed row.
 --   onward      Whether it has a live onward row.
 --
@@ -48,6 +49,11 @@ SELECT
     COALESCE(s.group_name, '')::text AS group_name,
     COALESCE(s.since, 'infinity')::timestamptz AS since,
     s.walked, s.missing_since, s.paused_at,
+    (
+        SELECT max(h.expires_at)
+        FROM events.outbox_hold h
+        WHERE h.subscriber = n.name AND h.expires_at > now()
+    )::timestamptz AS held_until,
     COALESCE(s.name = 'own-poller' AND s.types IS NULL, false)::boolean AS own_poller,
     (
         hashtext(n.name)::oid = ANY (ARRAY(

@@ -157,7 +157,7 @@ dead AS MATERIALIZED (
         FROM events.outbox_owed o
         WHERE o.subscriber = s.subscriber
             AND o.next_retry_at >= 'infinity'
-        ORDER BY o.next_retry_at, o.outbox_id DESC
+        ORDER BY o.next_retry_at DESC, o.outbox_id DESC
         LIMIT sqlc.arg(bound)::bigint
     ) w
 )
@@ -195,40 +195,30 @@ SELECT g.name, g.number, g.stamps
 FROM events.outbox_group g
 ORDER BY g.name COLLATE "C";
 
--- name: SampleQueued :many
--- Returns some owed rows of each given subscriber that have not failed: up to `most` each of its
--- first and last due rows, and of its first onward rows. Run TuneLookups first.
--- Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
-SELECT s.name::text AS subscriber, array_agg(DISTINCT w.outbox_id)::bigint[] AS ids
+-- name: Replaying :many
+-- Returns those of the given subscribers that have a replay or resend which has not failed. It
+-- examines their first and last 20 due rows. Run TuneLookups first.
+-- Index: outbox_owed_due_idx.
+SELECT DISTINCT s.name::text AS subscriber
 FROM (SELECT unnest(sqlc.arg(subscribers)::text[]) AS name) s
 CROSS JOIN LATERAL (
     (
-        SELECT f.outbox_id, f.retry_count, f.last_error
+        SELECT f.request, f.last_error
         FROM events.outbox_owed f
         WHERE f.subscriber = s.name AND f.next_retry_at <= now()
         ORDER BY f.next_retry_at, f.outbox_id
-        LIMIT sqlc.arg(most)::int
+        LIMIT 20
     )
     UNION ALL
     (
-        SELECT l.outbox_id, l.retry_count, l.last_error
+        SELECT l.request, l.last_error
         FROM events.outbox_owed l
         WHERE l.subscriber = s.name AND l.next_retry_at <= now()
         ORDER BY l.next_retry_at DESC, l.outbox_id DESC
-        LIMIT sqlc.arg(most)::int
-    )
-    UNION ALL
-    (
-        SELECT o.outbox_id, o.retry_count, o.last_error
-        FROM events.outbox_owed o
-        WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
-        ORDER BY o.subscriber, o.outbox_id
-        LIMIT sqlc.arg(most)::int
+        LIMIT 20
     )
 ) w
-WHERE w.retry_count = 0
-    AND w.last_error IS NULL
-GROUP BY s.name;
+WHERE w.request IS NOT NULL AND w.last_error IS NULL;
 
 -- name: GroupsWithPeriods :many
 -- Returns the groups for which PeriodsOfGroup has rows.

@@ -30,8 +30,8 @@ RETURNING s.paused_at;
 SELECT pg_try_advisory_xact_lock(sqlc.arg(lock_key)::int, hashtext(sqlc.arg(name)::text));
 
 -- name: ForgetSubscriber :exec
--- Deletes a subscriber with its owed rows and receipts. A foreign key deletes its bits. It locks
--- the events first, as LockEvents does.
+-- Deletes a subscriber with its owed rows, receipts and stops. A foreign key deletes its bits. It
+-- locks the events first, as LockEvents does.
 WITH locked AS (
     SELECT FROM events.outbox e
     WHERE e.id = ANY (ARRAY(
@@ -48,13 +48,17 @@ owed AS (
 receipts AS (
     DELETE FROM events.outbox_receipt r
     WHERE r.subscriber = sqlc.arg(name)::text
+),
+stops AS (
+    DELETE FROM events.outbox_stopped t
+    WHERE t.subscriber = sqlc.arg(name)::text
 )
 DELETE FROM events.outbox_subscriber s
 WHERE s.name = sqlc.arg(name)::text AND (SELECT count(*) FROM owed) >= 0;
 
 -- name: RenameSubscriber :exec
--- Renames a subscriber, also in its owed rows and receipts. A foreign key updates its bits. The
--- new name must be unused, so run ForgetSubscriber for it first.
+-- Renames a subscriber, also in its owed rows, receipts and stops. A foreign key updates its bits.
+-- The new name must be unused, so run ForgetSubscriber for it first.
 WITH owed AS (
     UPDATE events.outbox_owed o
     SET subscriber = sqlc.arg(new_name)::text
@@ -64,6 +68,15 @@ receipts AS (
     UPDATE events.outbox_receipt r
     SET subscriber = sqlc.arg(new_name)::text
     WHERE r.subscriber = sqlc.arg(name)::text
+),
+stops AS (
+    UPDATE events.outbox_stopped t
+    SET subscriber = sqlc.arg(new_name)::text
+    WHERE t.subscriber = sqlc.arg(name)::text
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_stopped u
+            WHERE u.outbox_id = t.outbox_id AND u.subscriber = sqlc.arg(new_name)::text
+        )
 )
 UPDATE events.outbox_subscriber s
 SET name = sqlc.arg(new_name)::text
@@ -117,6 +130,7 @@ undelivered AS (
             WHERE x.outbox_id = e.id
                 AND x.subscriber = s.name
         )
+        AND NOT EXISTS (SELECT FROM events.outbox_stop(s.name, e.id))
     UNION ALL
     -- Unmarked events.
     SELECT e.id, s.since = 'infinity' AND (e.next_retry_at = 'infinity') IS TRUE

@@ -310,6 +310,7 @@ ORDER BY page.id;
 --   blocker  The id of an event before from_id that blocks the aggregate, or else from_id.
 --   owed     Whether the event has an owed row, which then provides state and retry_count. An
 --            onward row has state 2 until ExpandOnward has processed it.
+--   request  The owed row's replay or resend, if any.
 --
 -- When a dead letter is retried, a million later events of its aggregate may already be marked. So
 -- the scan stops after per_lane + 100 rows, and a row of state 3 says where to resume.
@@ -319,7 +320,7 @@ ORDER BY page.id;
 -- outbox_subscriber_pkey.
 SELECT
     lanes.lane, lanes.blocker, refill.id, refill.event_type, refill.occurred_at, refill.retry_count,
-    refill.state, refill.owed, refill.marked,
+    refill.state, refill.owed, refill.marked, refill.request,
     CASE
         WHEN refill.state < 2
             AND refill.bytes_before < sqlc.arg(max_bytes)::bigint
@@ -388,10 +389,11 @@ CROSS JOIN LATERAL (
         undelivered.event_type,
         undelivered.payload,
         undelivered.occurred_at,
-        COALESCE(undelivered.owed_state_and_count[2], 0)::int AS retry_count,
-        COALESCE(undelivered.owed_state_and_count[1], 0)::int AS state,
-        (undelivered.owed_state_and_count IS NOT NULL)::boolean AS owed,
+        COALESCE(undelivered.owed_count, 0)::int AS retry_count,
+        COALESCE(undelivered.owed_state, 0)::int AS state,
+        (undelivered.owed_state IS NOT NULL)::boolean AS owed,
         undelivered.marked::boolean AS marked,
+        undelivered.request,
         sum(pg_column_size(undelivered.payload)) OVER (
             ORDER BY undelivered.aggregate_type, undelivered.id
             ROWS UNBOUNDED PRECEDING
@@ -416,30 +418,27 @@ CROSS JOIN LATERAL (
                     )
                     ELSE false
                 END AS marked,
-                CASE
-                    WHEN stored.id >= lanes.first_owed THEN (
-                        -- An array, so that one lookup returns both values.
-                        SELECT ARRAY[
-                            CASE
-                                WHEN owed_row.onward OR owed_row.next_retry_at > now()
-                                THEN 2 -- waiting
-                                WHEN owed_row.retry_count > 0 OR owed_row.last_error IS NOT NULL
-                                THEN 1 -- due
-                                ELSE 0 -- pending
-                            END,
-                            owed_row.retry_count
-                        ]
-                        FROM events.outbox_owed owed_row
-                        WHERE owed_row.aggregate_type = ANY (ARRAY[stored.aggregate_type])
-                            AND owed_row.aggregate_id = stored.aggregate_id
-                            AND owed_row.subscriber = sqlc.arg(subscriber)::text
-                            AND owed_row.next_retry_at < 'infinity'
-                            AND owed_row.outbox_id BETWEEN stored.id AND stored.id
-                        ORDER BY owed_row.aggregate_type, owed_row.outbox_id
-                        LIMIT 1
-                    )
-                END AS owed_state_and_count
+                own.owed_state, own.owed_count, own.request
             FROM events.outbox stored
+            LEFT JOIN LATERAL (
+                SELECT
+                    CASE
+                        WHEN owed_row.onward OR owed_row.next_retry_at > now() THEN 2 -- waiting
+                        WHEN owed_row.retry_count > 0 OR owed_row.last_error IS NOT NULL
+                        THEN 1 -- due
+                        ELSE 0 -- pending
+                    END AS owed_state,
+                    owed_row.retry_count AS owed_count, owed_row.request
+                FROM events.outbox_owed owed_row
+                WHERE stored.id >= lanes.first_owed
+                    AND owed_row.aggregate_type = ANY (ARRAY[stored.aggregate_type])
+                    AND owed_row.aggregate_id = stored.aggregate_id
+                    AND owed_row.subscriber = sqlc.arg(subscriber)::text
+                    AND owed_row.next_retry_at < 'infinity'
+                    AND owed_row.outbox_id BETWEEN stored.id AND stored.id
+                ORDER BY owed_row.aggregate_type, owed_row.outbox_id
+                LIMIT 1
+            ) own ON true
             WHERE stored.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
                 AND stored.aggregate_id = lanes.aggregate_id
                 AND stored.id BETWEEN lanes.from_id AND lanes.to_id
@@ -447,7 +446,7 @@ CROSS JOIN LATERAL (
             LIMIT sqlc.arg(per_lane)::bigint + 100
         ) scanned
         WHERE NOT scanned.marked
-            OR scanned.owed_state_and_count IS NOT NULL
+            OR scanned.owed_state IS NOT NULL
         ORDER BY scanned.aggregate_type, scanned.id
         LIMIT sqlc.arg(per_lane)::bigint
     ) undelivered
@@ -463,6 +462,7 @@ CROSS JOIN LATERAL (
         3 AS state,
         false AS owed,
         false AS marked,
+        NULL AS request,
         0 AS bytes_before
     FROM (
         -- scan_end: the last event of a full scan.

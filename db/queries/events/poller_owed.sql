@@ -24,12 +24,14 @@ subscription AS MATERIALIZED (
     FROM events.outbox_subscriber s
     WHERE s.name = sqlc.arg(subscriber)::text
 ),
--- locked: the batch of onward rows. `stays` is true for a row to keep: its delivery has failed, or
--- the subscriber wants the event's type.
+-- locked: the batch of onward rows. `stays` is true for a row to keep: its delivery has failed or
+-- is a first one, or the subscriber wants the event's type. The row of a first delivery has no
+-- request.
 locked AS MATERIALIZED (
     SELECT
         h.outbox_id, h.aggregate_type, h.aggregate_id,
-        h.last_error IS NOT NULL
+        COALESCE(h.request, gen_random_uuid()) AS request,
+        h.last_error IS NOT NULL OR h.request IS NULL
             OR EXISTS (
                 SELECT FROM events.outbox e, subscription
                 WHERE e.id = h.outbox_id
@@ -72,14 +74,16 @@ unwanted AS (
         AND o.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM head h WHERE NOT h.stays))
 ),
 -- later: adds rows for the later events that the subscriber is already done with, except for its
--- dead letters and withheld events. The normal fetch delivers the pending ones.
+-- dead letters, and withheld or stopped events. The normal fetch delivers the pending ones.
 later AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, request
+    )
     SELECT
         n.id,
         sqlc.arg(subscriber)::text,
         h.aggregate_type, h.aggregate_id,
-        n.nth = h.most
+        n.nth = h.most, h.request
     FROM head h
     CROSS JOIN subscription
     CROSS JOIN LATERAL (
@@ -104,6 +108,7 @@ later AS (
                 ORDER BY x.outbox_id
                 OFFSET 0
             )
+            AND NOT EXISTS (SELECT FROM events.outbox_stop(sqlc.arg(subscriber)::text, e.id))
         ORDER BY e.aggregate_type, e.id
         LIMIT h.most
     ) n

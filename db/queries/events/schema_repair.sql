@@ -269,6 +269,11 @@ WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = a.outbox_id);
 -- Deletes the owed rows of events that no longer exist, and counts them for each subscriber.
 -- Index: outbox_aggregate_idx.
 WITH
+-- stops: deletes the stops of those events.
+stops AS (
+    DELETE FROM events.outbox_stopped t
+    WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = t.outbox_id)
+),
 -- lost: deletes the rows whose id is gone, or now belongs to another aggregate.
 lost AS (
     DELETE FROM events.outbox_owed w
@@ -278,13 +283,15 @@ lost AS (
             AND o.aggregate_type = w.aggregate_type
             AND o.aggregate_id = w.aggregate_id
     )
-    RETURNING w.subscriber, w.outbox_id, w.aggregate_type, w.aggregate_id, w.onward
+    RETURNING w.subscriber, w.outbox_id, w.aggregate_type, w.aggregate_id, w.onward, w.request
 ),
 -- moved: moves each deleted onward row to the next event of its aggregate that is published or
 -- marked, and is not a dead letter of the subscriber.
 moved AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT DISTINCT n.id, l.subscriber, l.aggregate_type, l.aggregate_id, true
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, request
+    )
+    SELECT DISTINCT ON (1, 2) n.id, l.subscriber, l.aggregate_type, l.aggregate_id, true, l.request
     FROM lost l
     CROSS JOIN LATERAL (
         SELECT e.id
@@ -302,6 +309,7 @@ moved AS (
                     AND x.subscriber = l.subscriber
                     AND x.next_retry_at = 'infinity'
             )
+            AND NOT EXISTS (SELECT FROM events.outbox_stop(l.subscriber, e.id))
         ORDER BY e.aggregate_type, e.id
         LIMIT 1
     ) n

@@ -8,7 +8,6 @@
 SELECT (
     has_table_privilege('events.outbox_subscription', 'SELECT')
     AND has_table_privilege('events.outbox_subscription', 'INSERT')
-    AND has_table_privilege('events.outbox_action', 'SELECT')
     AND has_table_privilege('events.outbox_subscriber', 'DELETE')
     AND has_column_privilege('events.outbox_receipt', 'subscriber', 'UPDATE')
     AND has_column_privilege('events.outbox_attempt', 'subscriber', 'UPDATE')
@@ -56,9 +55,9 @@ SELECT
 FROM page e, reader;
 
 -- name: ProgressOf :many
--- Returns how far a subscriber has got with each of the given events, and locks them as
--- LockEvents does. types_then has the subscriber's types at the last time that it still had to
--- process the event. If they match and the event is neither unread nor owed, it was handled.
+-- Returns how far a subscriber has got with each of the given events. types_then has its types
+-- at the last time that it still had to process the event. If they match and the event is neither
+-- unread, owed nor discarded, it was handled. So it was if `served` is true.
 -- history_of and retired_at select the history: the subscriber's own, or one from Retirements.
 -- rule:pending
 -- Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
@@ -92,7 +91,14 @@ SELECT
         )
         AND NOT EXISTS (SELECT FROM events.outbox_bit(sqlc.arg(subscriber)::text, e.id))
     ) IS TRUE)::boolean AS unread,
+    EXISTS (
+        SELECT FROM events.outbox_mark m
+        WHERE m.subscriber = sqlc.arg(subscriber)::text AND m.block = e.id >> 10
+            AND get_bit(m.served, (e.id & 1023)::int) = 1
+        OFFSET 0
+    )::boolean AS served,
     (w.outbox_id IS NOT NULL)::boolean AS owed,
+    w.request,
     ((w.retry_count > 0 OR w.last_error IS NOT NULL) IS TRUE)::boolean AS failed,
     EXISTS (
         SELECT FROM events.outbox_receipt r
@@ -108,15 +114,14 @@ SELECT
     )::text[] AS types_then
 FROM events.outbox e
 LEFT JOIN LATERAL (
-    SELECT o.outbox_id, o.retry_count, o.last_error
+    SELECT o.outbox_id, o.retry_count, o.last_error, o.request
     FROM events.outbox_owed o
     WHERE o.outbox_id = ANY (ARRAY[e.id]) AND o.subscriber || '' = sqlc.arg(subscriber)::text
     ORDER BY o.outbox_id
     OFFSET 0
 ) w ON true
 WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-ORDER BY e.id
-FOR NO KEY UPDATE OF e;
+ORDER BY e.id;
 
 -- name: Retirements :many
 -- Returns the subscribers that a move or a merge has removed, and that had one of the names that
@@ -133,30 +138,40 @@ WHERE h.forgotten_at IS NOT NULL
 GROUP BY h.subscriber, h.forgotten_at
 HAVING max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}');
 
--- name: CopyFailures :exec
--- Gives a subscriber the retries and dead letters that others have for the given events. `ids` and
--- `givers` are parallel arrays.
--- Index: outbox_owed_pkey.
+-- name: OweMoved :exec
+-- Gives a subscriber owed rows for the given events, each with its entry in `requests`, which is
+-- the nil UUID for a first delivery. A row takes the failure of its entry in `givers`, if that
+-- subscriber has one. Run LockEvents first.
+-- Indexes: outbox_pkey, outbox_owed_pkey.
 INSERT INTO events.outbox_owed (
     outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-    next_retry_at
+    next_retry_at, request
 )
 SELECT
-    w.outbox_id,
-    sqlc.arg(subscriber)::text,
-    w.aggregate_type, w.aggregate_id, false, w.retry_count, w.last_error, w.next_retry_at
-FROM (SELECT unnest(sqlc.arg(ids)::bigint[]) AS id, unnest(sqlc.arg(givers)::text[]) AS giver) u
+    u.id, sqlc.arg(subscriber)::text, e.aggregate_type, e.aggregate_id, false,
+    COALESCE(w.retry_count, 0), w.last_error, COALESCE(w.next_retry_at, now()),
+    NULLIF(u.request, '00000000-0000-0000-0000-000000000000')
+FROM (
+    SELECT
+        unnest(sqlc.arg(ids)::bigint[]) AS id,
+        unnest(sqlc.arg(givers)::text[]) AS giver,
+        unnest(sqlc.arg(requests)::uuid[]) AS request
+) u
 CROSS JOIN LATERAL (
+    SELECT i.aggregate_type, i.aggregate_id FROM events.outbox i WHERE i.id = u.id OFFSET 0
+) e
+LEFT JOIN LATERAL (
     SELECT o.*
     FROM events.outbox_owed o
     WHERE o.outbox_id = ANY (ARRAY[u.id]) AND o.subscriber || '' = u.giver
     ORDER BY o.outbox_id
     OFFSET 0
-) w
+) w ON true
 ON CONFLICT (outbox_id, subscriber) DO UPDATE
 SET retry_count = EXCLUDED.retry_count,
     last_error = EXCLUDED.last_error,
-    next_retry_at = EXCLUDED.next_retry_at;
+    next_retry_at = EXCLUDED.next_retry_at,
+    request = EXCLUDED.request;
 
 -- name: MarkEvents :exec
 -- Sets a subscriber's bits for `ids`, and deletes its owed rows and receipts for `finished`. An
@@ -191,7 +206,7 @@ SET bits = k.bits | EXCLUDED.bits;
 -- name: RecordMove :exec
 -- Adds a row to a subscriber's history with the events that a move has reassigned, if there are
 -- any. `types` are the subscriber's types after the move. db/schema/14_subscription_history.sql
--- explains `ceded` and `inherited`. An event that is both owed and inherited is a replay or resend.
+-- explains `ceded` and `inherited`.
 -- A range cannot end at the highest id, so NULLIF leaves it open.
 INSERT INTO events.outbox_subscription (
     subscriber, name, group_name, types, published_from, unread, owed, ceded, inherited

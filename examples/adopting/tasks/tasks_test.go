@@ -141,9 +141,9 @@ func (s *service) publish(subscription, amount int) (data string) {
 // resend repeats all delivered events, as `outbox events resend` does.
 func (s *service) resend() {
 	s.t.Helper()
-	ids, err := actions.FindHandled(s.t.Context(), s.db.Pool, inspect.Filter{})
+	parts, _, err := actions.FindRepeats(s.t.Context(), s.db.Pool, inspect.Filter{Subscriber: "billing/receipts"})
 	expect.NoError(s.t, err)
-	_, err = actions.Resend(s.t.Context(), s.db.Pool, ids, "billing/receipts", actions.Order{})
+	_, err = actions.ResendParts(s.t.Context(), s.db.Pool, parts, actions.Order{})
 	expect.NoError(s.t, err)
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/outbox/outbox/internal/group/history"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/operate/status"
-	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -113,23 +112,6 @@ func TestCatalogueGoesByRegisteredTypes(t *testing.T) {
 	}
 	if got := strings.Join(types[0].Subscribers, " "); got != "a/down a/missing gone" {
 		t.Errorf("subscribers: %s", got)
-	}
-}
-
-// If another subscriber lags, a replayed event can be marked as published after the replay.
-func TestReplayOfAnUnpublishedEvent(t *testing.T) {
-	t.Parallel()
-	o := newFixture(t)
-	for _, step := range []string{
-		"INSERT INTO events.outbox_action (verb, operator, about, outbox_ids, subscribers) VALUES ('replay', 'me', 'a/mail', '{}', '{}')",
-		"SELECT events.publish('order', 1, 'Later')",
-		"UPDATE events.outbox SET published_at = now()",
-	} {
-		o.exec(step)
-		found, err := eventsdb.New(o.db.Pool).RequestsOf(t.Context(), eventsdb.RequestsOfParams{Ids: []int64{1, 2}, Subscribers: []string{"a/mail"}})
-		if err != nil || len(found) != 1 || found[0].Position != 1 {
-			t.Errorf("after %s: %+v, %v", step, found, err)
-		}
 	}
 }
 

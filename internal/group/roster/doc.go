@@ -32,8 +32,7 @@
 //     of an adopted table are left out even then.
 //   - At the time of the drop, the subscriber can have retries, replays or events that an earlier
 //     deploy has queued. Those of the dropped type become its dead letters, so that they no longer
-//     block their aggregates. They are delivered automatically if the type returns. The same holds
-//     for the event that a withdrawn retry has blocked, because the withdrawal queues it.
+//     block their aggregates. They are delivered automatically if the type returns.
 //
 // When a type moves from the subscriber "books" to the subscriber "refunds":
 //

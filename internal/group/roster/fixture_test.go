@@ -212,10 +212,8 @@ func (f *fixture) failRow(next nextAttempt, id int64) {
 
 // replay asks for the event and all later ones again, as an operator does.
 func (f *fixture) replay(name string, id int64) {
-	f.exec(`INSERT INTO events.outbox_owed SELECT id, $1, aggregate_type, aggregate_id, true
-		FROM events.outbox WHERE id = $2`, f.stored(name), id)
-	f.exec(`INSERT INTO events.outbox_action (verb, operator, about, outbox_ids, subscribers)
-		VALUES ('replay', 'ann', $1, '{}', '{}')`, f.stored(name))
+	f.exec(`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, request)
+		SELECT id, $1, aggregate_type, aggregate_id, true, gen_random_uuid() FROM events.outbox WHERE id = $2`, f.stored(name), id)
 }
 
 // commitReceipt leaves what a worker leaves if it is killed after a transactional handler's commit.

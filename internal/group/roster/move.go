@@ -1,13 +1,16 @@
 package roster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
+	"github.com/google/uuid"
+
 	"github.com/outbox/outbox/internal/group/periods"
-	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/group/scans"
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -28,28 +31,38 @@ func (e Editor) move(ctx context.Context, all changes, list moves, merge bool) e
 			return fmt.Errorf("find the undelivered events of %s: %w", name, err)
 		}
 	}
+	if err := e.finish(ctx, scans.Stopped(involved.names(), types.Include, scans.Collect(&ids))); err != nil {
+		return fmt.Errorf("find the stopped events: %w", err)
+	}
 	slices.Sort(ids)
 	for page := range slices.Chunk(slices.Compact(ids), int(e.PageSize)) {
-		events, err := e.readProgress(ctx, involved, page)
-		if err == nil {
-			err = e.writeEdits(ctx, involved, list.reassign(events, merge))
-		}
-		if err != nil {
+		if err := e.movePage(ctx, involved, list, page, merge); err != nil {
 			return fmt.Errorf("move undelivered events: %w", err)
 		}
 	}
 	return nil
 }
 
+func (e Editor) movePage(ctx context.Context, involved changes, list moves, ids []int64, merge bool) error {
+	if err := e.Queries.LockEvents(ctx, ids); err != nil {
+		return err
+	}
+	stopped, err := stops.Read(ctx, e.Queries, ids)
+	if err != nil {
+		return err
+	}
+	events, err := e.readProgress(ctx, involved, ids, stopped)
+	if err != nil {
+		return err
+	}
+	return e.writeEdits(ctx, involved, list.reassign(events, merge), stopped)
+}
+
 // readProgress returns those of the given events that exist, by id.
-func (e Editor) readProgress(ctx context.Context, involved changes, ids []int64) (map[int64]movingEvent, error) {
+func (e Editor) readProgress(ctx context.Context, involved changes, ids []int64, stopped *stops.Set) (map[int64]movingEvent, error) {
 	events := make(map[int64]movingEvent)
 	for _, c := range involved {
 		name := c.after.name
-		requests, err := reasons.Requests(ctx, e.Queries, name, ids)
-		if err != nil {
-			return nil, err
-		}
 		handled, err := e.handledByRetired(ctx, name, ids)
 		if err != nil {
 			return nil, err
@@ -62,32 +75,44 @@ func (e Editor) readProgress(ctx context.Context, involved changes, ids []int64)
 			if events[row.ID].progress == nil {
 				events[row.ID] = movingEvent{row.EventType, make(map[string]progress)}
 			}
-			_, requested := requests[row.ID]
-			events[row.ID].progress[name] = progress{
-				subscriber:  name,
-				readsBefore: c.before.hasUnknownTypes() || periods.Matches(c.before.types, row.EventType),
-				readsNow:    periods.Matches(c.after.types, row.EventType),
-				unread:      row.Unread,
-				owed:        row.Owed,
-				failed:      row.Failed,
-				replayed:    row.Owed && requested,
-				receipt:     row.Receipt,
-				subscribed:  handled[row.ID] || periods.Matches(row.TypesThen, row.EventType),
-			}
+			p := progressOf(name, row, stopped)
+			p.readsBefore = c.before.hasUnknownTypes() || periods.Matches(c.before.types, row.EventType)
+			p.readsNow = periods.Matches(c.after.types, row.EventType)
+			p.subscribed = p.subscribed || handled[row.ID]
+			events[row.ID].progress[name] = p
 		}
 	}
 	return events, nil
 }
 
-func (e Editor) writeEdits(ctx context.Context, involved changes, all map[string]edits) error {
+func progressOf(name string, row eventsdb.ProgressOfRow, stopped *stops.Set) progress {
+	return progress{
+		subscriber: name,
+		unread:     row.Unread,
+		owed:       row.Owed,
+		failed:     row.Failed,
+		replayed:   row.Request.Valid,
+		request:    row.Request.UUID,
+		receipt:    row.Receipt,
+		subscribed: periods.Matches(row.TypesThen, row.EventType),
+		served:     row.Served,
+		stop:       stopped.Events[row.ID][name],
+	}
+}
+
+func (e Editor) writeEdits(ctx context.Context, involved changes, all map[string]edits, stopped *stops.Set) error {
 	// Copy all failures before any is deleted, because two subscribers can swap types.
 	for name, own := range all {
-		p := eventsdb.CopyFailuresParams{Subscriber: name, Ids: own.ids(func(e edit) bool { return e.failureFrom != "" })}
+		p := eventsdb.OweMovedParams{Subscriber: name, Ids: own.ids(func(e edit) bool { return e.owe })}
 		for _, id := range p.Ids {
-			p.Givers = append(p.Givers, own[id].failureFrom)
+			p.Givers = append(p.Givers, cmp.Or(own[id].failureFrom, name))
+			p.Requests = append(p.Requests, own[id].request)
 		}
-		if err := e.Queries.CopyFailures(ctx, p); err != nil {
+		if err := e.Queries.OweMoved(ctx, p); err != nil {
 			return err
+		}
+		for _, id := range own.ids(func(e edit) bool { return e.stop.State != "" }) {
+			stopped.Put(id, name, own[id].stop)
 		}
 	}
 	for _, c := range involved {
@@ -95,15 +120,11 @@ func (e Editor) writeEdits(ctx context.Context, involved changes, all map[string
 			return err
 		}
 	}
-	return nil
+	return stopped.Store(ctx, e.Queries)
 }
 
 func (own edits) write(ctx context.Context, q *eventsdb.Queries, r record) error {
-	owed := own.ids(func(e edit) bool { return e.owe })
-	if _, err := q.OweSkipped(ctx, eventsdb.OweSkippedParams{Subscriber: r.name, Ids: owed}); err != nil {
-		return err
-	}
-	if err := r.followTypes(ctx, q, owed); err != nil {
+	if err := r.followTypes(ctx, q, own.ids(func(e edit) bool { return e.owe })); err != nil {
 		return err
 	}
 	err := q.MarkEvents(ctx, eventsdb.MarkEventsParams{
@@ -117,8 +138,8 @@ func (own edits) write(ctx context.Context, q *eventsdb.Queries, r record) error
 	return q.RecordMove(ctx, eventsdb.RecordMoveParams{
 		Subscriber: r.name,
 		Types:      r.types,
-		Owed:       owed,
+		Owed:       own.ids(func(e edit) bool { return e.owe && e.request == uuid.Nil }),
 		Ceded:      own.ids(func(e edit) bool { return e.ceded }),
-		Inherited:  own.ids(func(e edit) bool { return e.inherited || e.requested }),
+		Inherited:  own.ids(func(e edit) bool { return e.inherited }),
 	})
 }

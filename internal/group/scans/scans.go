@@ -88,6 +88,17 @@ func Owed(subscriber string, visit Visit) Scan {
 	}
 }
 
+// Stopped visits the events of the given types for which one of the subscribers has a stop.
+func Stopped(subscribers, types []string, visit Visit) Scan {
+	p := eventsdb.NextStoppedParams{Subscribers: subscribers, Patterns: periods.Patterns(types), AfterID: math.MinInt64}
+	return func(ctx context.Context, q *eventsdb.Queries, pageSize int64) (bool, error) {
+		p.PageSize = pageSize
+		page, err := q.NextStopped(ctx, p)
+		p.AfterID = page.LastID
+		return page.Scanned == pageSize, visit.unless(ctx, q, page.Ids, err)
+	}
+}
+
 // RowFailures visits the retries and dead letters in the columns of events.outbox.
 func RowFailures(visit Visit) Scan { return rowFailuresFrom(pgtype.NegativeInfinity, visit) }
 

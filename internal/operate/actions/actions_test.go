@@ -3,6 +3,7 @@ package actions_test
 import (
 	"context"
 	"maps"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -130,9 +131,8 @@ func TestActionsInTheUnnamedGroup(t *testing.T) {
 	}
 }
 
-// After a Pass, the next event that each subscriber has yet to receive is due, so that the worker
-// resumes the aggregate at once.
-func TestPassMakesTheNextLackedEventDue(t *testing.T) {
+// A replay continues after a passed event. The pending events need no owed rows.
+func TestPassContinuesAReplay(t *testing.T) {
 	t.Parallel()
 	db := fixture.DatabaseWithEvents(t, fixture.IsPending, ofOtherType, fixture.IsDead, fixture.IsPending, fixture.IsPending)
 	var parts []states.Part
@@ -144,10 +144,10 @@ func TestPassMakesTheNextLackedEventDue(t *testing.T) {
 	fixture.MarkHandled(t, db, "search/replayed", 2, 3, 4, 5)
 	db.Exec(t, "UPDATE events.outbox_owed SET onward = true WHERE subscriber = 'search/replayed'")
 
-	if n, err := actions.Pass(t.Context(), db.Pool, parts, actions.Order{}); err != nil || n != 3 {
+	if n, err := actions.Pass(t.Context(), db.Pool, parts, actions.Order{}); err != nil || n.Parts != 3 {
 		t.Fatal(n, err)
 	}
-	assertOwedRows(t, db, "1 mail dead", "1 search/index dead", "1 search/replayed dead", "3 search/index", "3 search/replayed onward", "4 mail")
+	assertOwedRows(t, db, "1 mail dead", "1 search/index dead", "1 search/replayed dead", "3 search/replayed onward")
 }
 
 // Replay and Resend skip events that the subscriber does not want or has not handled yet.
@@ -161,8 +161,8 @@ func TestReplayAndResendTakeWhatASubscriberHasHad(t *testing.T) {
 	done, err := actions.ReplayWithProgress(t.Context(), db.Pool, "search/index", actions.ReplayOptions{}, func(done, all actions.Replayed) {
 		shown = append(shown, done, all)
 	})
-	if want := (actions.Replayed{Events: 2, Aggregates: 1}); err != nil || done != want ||
-		!slices.Equal(shown, []actions.Replayed{want, want}) {
+	if want := (actions.Replayed{Events: 2, Aggregates: 1}); err != nil || !reflect.DeepEqual(done, want) ||
+		!reflect.DeepEqual(shown, []actions.Replayed{want, want}) {
 		t.Errorf("%+v after %+v, %v", done, shown, err)
 	}
 	assertOwedRows(t, db, "3 search/index onward")
@@ -256,7 +256,7 @@ func TestFollowAWholeEventThatWasPassedAndMovedToOwedRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = actions.PassUndelivered(t.Context(), db.Pool, parts, actions.Order{})
+	_, err = actions.Pass(t.Context(), db.Pool, parts, actions.Order{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -113,21 +113,23 @@ func (o bulkOperator) withdraw(state states.State) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	done, err := actions.Withdraw(o.ctx, o.db, parts, actions.WithdrawOptions{})
+	done, err := actions.Withdraw(o.ctx, o.db, parts, actions.WithdrawOptions{State: state})
 	return done.Parts, err
 }
 
-// giveUp makes ordinary dead letters of all pending events.
+// giveUp makes dead letters of all pending events.
 func (o bulkOperator) giveUp() error {
 	parts, err := inspect.FindUndelivered(o.ctx, o.db, inspect.Filter{State: states.Unpublished})
 	if err != nil {
 		return err
 	}
-	_, err = actions.PassUndelivered(o.ctx, o.db, parts, actions.Order{})
+	_, err = actions.Pass(o.ctx, o.db, parts, actions.Order{})
 	return err
 }
 
-func (o bulkOperator) retry() (int, error) { return o.retryMatches(inspect.Filter{State: states.Dead}) }
+func (o bulkOperator) retry() (int, error) {
+	return o.retryMatches(inspect.Filter{State: states.Dead, IncludeWithdrawn: true})
+}
 
 func (o bulkOperator) retryMatches(f inspect.Filter) (int, error) {
 	parts, err := inspect.Find(o.ctx, o.db, f)
@@ -143,11 +145,12 @@ func (o bulkOperator) pass() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return actions.Pass(o.ctx, o.db, parts, actions.Order{})
+	done, err := actions.Pass(o.ctx, o.db, parts, actions.Order{})
+	return done.Parts, err
 }
 
 func (o bulkOperator) discard() (int, error) {
-	parts, err := inspect.Find(o.ctx, o.db, inspect.Filter{State: states.Dead})
+	parts, err := inspect.Find(o.ctx, o.db, inspect.Filter{State: states.Dead, IncludeWithdrawn: true})
 	if err != nil {
 		return 0, err
 	}
@@ -155,11 +158,11 @@ func (o bulkOperator) discard() (int, error) {
 }
 
 func (o bulkOperator) resend() (int, error) {
-	ids, err := actions.FindHandled(o.ctx, o.db, inspect.Filter{})
+	parts, _, err := actions.FindRepeats(o.ctx, o.db, inspect.Filter{})
 	if err != nil {
 		return 0, err
 	}
-	done, err := actions.Resend(o.ctx, o.db, ids, "", actions.Order{})
+	done, err := actions.ResendParts(o.ctx, o.db, parts, actions.Order{})
 	return done.Parts, err
 }
 

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
@@ -34,6 +36,7 @@ func CopyEvents(ctx context.Context, tx pgx.Tx, save CopyFunc, ids []int64) erro
 //
 // Only the subscriber's delivery is deleted. The whole event is copied, but it stays in the outbox,
 // and is published once no other subscriber waits for it. A row failure goes with its event.
+// Replays and resends by filter skip a discarded delivery. [Resend] gets it back.
 //
 // Discard commits in batches. Even after an error, it returns the number of parts that were
 // deleted.
@@ -47,7 +50,7 @@ func Discard(ctx context.Context, db transaction.DB, parts []states.Part, save C
 	for _, p := range batchesByID(parts) {
 		var deleted []states.Part
 		err := transaction.WithLockTimeout(ctx, db, func(tx pgx.Tx, q *eventsdb.Queries) (err error) {
-			deleted, err = discardBatch(ctx, db, tx, p, save)
+			deleted, err = discardBatch(ctx, db, tx, action, p, save)
 			if err != nil || len(deleted) == 0 {
 				return err
 			}
@@ -63,7 +66,7 @@ func Discard(ctx context.Context, db transaction.DB, parts []states.Part, save C
 
 // discardBatch locks, copies and deletes the dead letters in p, and returns their parts.
 func discardBatch(
-	ctx context.Context, db transaction.DB, tx pgx.Tx, p partBatch, save CopyFunc,
+	ctx context.Context, db transaction.DB, tx pgx.Tx, action uuid.UUID, p partBatch, save CopyFunc,
 ) (deleted []states.Part, err error) {
 	q := transaction.Queries(tx)
 
@@ -94,7 +97,7 @@ func discardBatch(
 	if err := transaction.SetIdleTimeout(ctx, db, q); err != nil {
 		return nil, err
 	}
-	if err := keepOutOfReplays(ctx, q, deleted); err != nil {
+	if err := storeDiscards(ctx, q, action, deleted); err != nil {
 		return nil, err
 	}
 	owedParts := batchOf(deleted[len(dead):])
@@ -104,19 +107,27 @@ func discardBatch(
 	return deleted, q.DiscardBatch(ctx, dead)
 }
 
-// keepOutOfReplays makes the running replays skip the given dead letters even after their deletion.
-func keepOutOfReplays(ctx context.Context, q *eventsdb.Queries, dead []states.Part) error {
-	replaying, err := q.ReplayingSubscribers(ctx)
+// storeDiscards stores that the given dead letters are discarded. One that was stopped before keeps
+// its action, whose undo still reaches it.
+func storeDiscards(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, dead []states.Part) error {
+	b, err := readStopBatch(ctx, q, action, batchOf(dead))
 	if err != nil {
 		return err
 	}
-	var reached []states.Part
-	for _, s := range replaying {
-		for _, part := range dead {
-			if part.Subscriber == s.Name || part.Subscriber == "" && s.RowReader {
-				reached = append(reached, states.Part{Event: part.Event, Subscriber: s.Name})
+	for _, s := range b.events {
+		for _, l := range b.selected(s) {
+			stop := stops.Stop{State: stops.Discarded, Action: action}
+			if l.Withdrawal != nil {
+				stop.Action = l.Withdrawal.Action
 			}
+			if b.hasReceived(s, l.Subscriber) {
+				stop.State = stops.Barred
+			}
+			b.put(s, l.Subscriber, stop)
+		}
+		if whole := b.stops.Events[s.ID][stops.Whole]; whole.State == stops.Dead {
+			b.put(s, stops.Whole, whole.As(stops.Discarded))
 		}
 	}
-	return expandPast(ctx, q, reached)
+	return b.stops.Store(ctx, q)
 }

@@ -3,12 +3,11 @@ package actions
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/google/uuid"
 
-	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
@@ -25,43 +24,24 @@ type Resent struct {
 	Parts int
 }
 
-// FindHandled returns the sorted ids of the events that match f and can be passed to [Resend].
-// These are the published events, and the unpublished ones that f.Subscriber has already handled.
-// If f.Subscriber is empty, any subscriber counts. f.State is ignored.
-//
-// Unless f has IncludeWithdrawn, it leaves out an event that Resend would send to a subscriber from
-// which it is withdrawn.
-func FindHandled(ctx context.Context, db transaction.DB, f inspect.Filter) (ids []int64, err error) {
-	ids, err = findHandled(ctx, db, f)
-	if err != nil || f.IncludeWithdrawn {
-		return ids, err
-	}
-	defer errtext.Wrap(&err, "find handled events")
-	isWithdrawn := make(map[int64]bool)
-	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
-		log := reasons.NewLog(q)
-		exist, err := log.HasWithdrawals(ctx)
-		if err != nil || !exist {
-			return err
-		}
-		receivers, err := receiversOf(ctx, q, ids, f.Subscriber)
-		if err != nil {
-			return err
-		}
-		withdrawn, err := inspect.WithdrawalsAmong(ctx, log, receivers)
-		for part := range withdrawn {
-			isWithdrawn[part.Event] = true
-		}
-		return err
-	})
+// FindRepeats returns the deliveries for a resend of the events that match f, sorted by event id
+// and subscriber. They go to f.Subscriber or, if that is empty, to each subscriber that is done
+// with the event. f.State is ignored. skipped holds the deliveries that it leaves out.
+func FindRepeats(ctx context.Context, db transaction.DB, f inspect.Filter) (parts []states.Part, skipped inspect.Withdrawals, err error) {
+	ids, err := findHandled(ctx, db, f)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return slices.DeleteFunc(ids, func(id int64) bool { return isWithdrawn[id] }), nil
+	parts, err = receiversOf(ctx, transaction.Queries(db), ids, f.Subscriber)
+	if err != nil {
+		return nil, nil, fmt.Errorf("find receivers: %w", err)
+	}
+	skipped, err = inspect.FindWithdrawals(ctx, db, parts)
+	return slices.DeleteFunc(parts, func(part states.Part) bool { return skipped[part].Action != uuid.Nil }), skipped, err
 }
 
+// findHandled returns the events that match f, and that are published or may be partly delivered.
 func findHandled(ctx context.Context, db transaction.DB, f inspect.Filter) (ids []int64, err error) {
-	subscriber := f.Subscriber
 	f.Subscriber = ""
 	f.IncludeWithdrawn = true
 
@@ -72,39 +52,45 @@ func findHandled(ctx context.Context, db transaction.DB, f inspect.Filter) (ids 
 	if err != nil {
 		return nil, err
 	}
-	for batch := range slices.Chunk(states.EventIDs(unpublished), batchSize) {
-		receivers, err := transaction.Queries(db).ReceiversOf(ctx, eventsdb.ReceiversOfParams{Ids: batch, Subscriber: subscriber})
-		if err != nil {
-			return nil, fmt.Errorf("find handled events: %w", err)
-		}
-		for _, r := range receivers {
-			ids = append(ids, r.ID)
-		}
-	}
-
 	f.State = states.Published
 	published, err := inspect.Find(ctx, db, f)
 	if err != nil {
 		return nil, err
 	}
-	return states.SortedUnique(append(ids, states.EventIDs(published)...)), nil
+	return states.EventIDs(slices.Concat(unpublished, published)), nil
 }
 
 // FindReceivers returns the deliveries that [Resend] would queue now, sorted by event id and
 // subscriber. It changes nothing. Show them to the operator, and then pass them to [ResendParts].
 func FindReceivers(ctx context.Context, db transaction.DB, ids []int64, subscriber string) (parts []states.Part, err error) {
 	defer errtext.Wrap(&err, "find receivers")
-	return findReceivers(ctx, db, ids, subscriber)
-}
-
-func findReceivers(ctx context.Context, db transaction.DB, ids []int64, subscriber string) (parts []states.Part, err error) {
 	q := transaction.Queries(db)
 	if subscriber != "" {
 		if err := inspect.CheckSubscriberExists(ctx, q, subscriber); err != nil {
 			return nil, err
 		}
 	}
-	return receiversOf(ctx, q, ids, subscriber)
+	parts, err = receiversOf(ctx, q, ids, subscriber)
+	if err != nil {
+		return nil, err
+	}
+	stopped, err := stops.Read(ctx, q, ids)
+	if err != nil {
+		return nil, err
+	}
+	parts = slices.DeleteFunc(parts, func(part states.Part) bool {
+		e := stopped.Events[part.Event]
+		isOrphan := e.Of(part.Subscriber).Withholds() && !e.IsWithheld()
+		return subscriber == "" && len(e) > 0 && !isOrphan
+	})
+	for id, e := range stopped.Events {
+		for name, stop := range e {
+			if stop.State == stops.Discarded && name != stops.Whole && (subscriber == "" || subscriber == name) {
+				parts = append(parts, states.Part{Event: id, Subscriber: name})
+			}
+		}
+	}
+	return states.SortedParts(parts), nil
 }
 
 func receiversOf(ctx context.Context, q *eventsdb.Queries, ids []int64, subscriber string) (parts []states.Part, err error) {
@@ -120,7 +106,10 @@ func receiversOf(ctx context.Context, q *eventsdb.Queries, ids []int64, subscrib
 
 // Resend redelivers events that subscriber has already handled. If subscriber is empty, each event
 // goes to all subscribers of its type. Resend skips a subscriber that has yet to receive the event,
-// or does not subscribe to its type. Use [FindHandled] to get the ids for a filter.
+// or does not subscribe to its type. For a filter, use [FindRepeats] and [ResendParts].
+//
+// Resend also undoes a discard. So if an operator has ever stopped one of an event's deliveries, an
+// empty subscriber selects only the discarded ones, and nobody gets the event a second time.
 //
 // Handlers run again and repeat their writes, and so do transactional handlers. The events keep
 // their public ids, so a receiver that deduplicates will drop them. They arrive out of order, after
@@ -129,12 +118,11 @@ func receiversOf(ctx context.Context, q *eventsdb.Queries, ids []int64, subscrib
 // Resend commits in batches. Even after an error, the result counts the batches that were
 // committed.
 func Resend(ctx context.Context, db transaction.DB, ids []int64, subscriber string, o Order) (done Resent, err error) {
-	defer errtext.Wrap(&err, "resend")
-	parts, err := findReceivers(ctx, db, ids, subscriber)
+	parts, err := FindReceivers(ctx, db, ids, subscriber)
 	if err != nil {
 		return done, err
 	}
-	return queueAgain(ctx, db, parts, o)
+	return ResendParts(ctx, db, parts, o)
 }
 
 // ResendParts is like [Resend], but queues only the given deliveries, which usually come from
@@ -143,37 +131,85 @@ func Resend(ctx context.Context, db transaction.DB, ids []int64, subscriber stri
 // It skips a delivery that Resend would skip, and a part that names no subscriber.
 func ResendParts(ctx context.Context, db transaction.DB, parts []states.Part, o Order) (done Resent, err error) {
 	defer errtext.Wrap(&err, "resend")
-	idsOf := make(map[string][]int64)
-	for _, part := range parts {
-		if part.Subscriber != "" {
-			idsOf[part.Subscriber] = append(idsOf[part.Subscriber], part.Event)
-		}
-	}
-
-	var handled []states.Part
-	for _, subscriber := range slices.Sorted(maps.Keys(idsOf)) {
-		found, err := findReceivers(ctx, db, idsOf[subscriber], subscriber)
-		if err != nil {
-			return done, err
-		}
-		handled = append(handled, found...)
-	}
-	return queueAgain(ctx, db, handled, o)
-}
-
-// queueAgain queues deliveries that their subscribers have already handled.
-func queueAgain(ctx context.Context, db transaction.DB, parts []states.Part, o Order) (done Resent, err error) {
-	if len(parts) == 0 {
-		return done, nil
-	}
 	done.Action = once.ActionID(ctx)
-	resend := func(q *eventsdb.Queries, p partBatch) (sent []states.Part, err error) {
-		rows, err := q.ResendBatch(ctx, eventsdb.ResendBatchParams(p))
-		for _, r := range rows {
-			sent = append(sent, states.Part{Event: r.OutboxID, Subscriber: r.Subscriber})
-		}
-		return sent, err
+	resend := func(q *eventsdb.Queries, p partBatch) ([]states.Part, error) {
+		return resendBatch(ctx, q, done.Action, p)
 	}
 	done.Parts, err = o.applyInBatches(ctx, db, done.Action, inspect.VerbResend, batchesByID(parts), resend)
 	return done, err
+}
+
+// resendBatch queues the deliveries in p, and returns them. A discarded one is a first delivery.
+func resendBatch(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, p partBatch) (sent []states.Part, err error) {
+	if err := q.LockEvents(ctx, p.Ids); err != nil {
+		return nil, err
+	}
+	stopped, err := stops.Read(ctx, q, p.Ids)
+	if err != nil {
+		return nil, err
+	}
+	isDone := make(map[states.Part]bool)
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(p.Subscribers))) {
+		done, err := receiversOf(ctx, q, p.Ids, name)
+		if err != nil {
+			return nil, err
+		}
+		for _, part := range done {
+			isDone[part] = true
+		}
+	}
+
+	var restored, repeated []states.Part
+	for i, name := range p.Subscribers {
+		part := states.Part{Event: p.Ids[i], Subscriber: name}
+		e := stopped.Events[part.Event]
+		switch {
+		case name == "":
+		case e[name].State == stops.Discarded, isDone[part] && e.Of(name).Withholds():
+			restored = append(restored, part)
+		case isDone[part]:
+			repeated = append(repeated, part)
+		}
+	}
+	for request, parts := range map[uuid.NullUUID][]states.Part{{}: restored, {UUID: action, Valid: true}: repeated} {
+		queue := batchOf(parts)
+		rows, err := q.ResendBatch(ctx, eventsdb.ResendBatchParams{Request: request, Ids: queue.Ids, Subscribers: queue.Subscribers})
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range rows {
+			sent = append(sent, states.Part{Event: r.OutboxID, Subscriber: r.Subscriber})
+		}
+	}
+	for _, part := range restored {
+		stopped.Lift(part.Event, part.Subscriber)
+	}
+	return states.SortedParts(sent), stopped.Store(ctx, q)
+}
+
+// Unbar lets replays and resends by filter include the given deliveries again, if they are
+// [states.Withdrawal.Barred]. It returns their number. It sends nothing, and a running replay still
+// skips them.
+func Unbar(ctx context.Context, db transaction.DB, parts []states.Part, o Order) (n int, err error) {
+	defer errtext.Wrap(&err, "restore")
+	unbar := func(q *eventsdb.Queries, p partBatch) (lifted []states.Part, err error) {
+		if err := lockToStop(ctx, q, p); err != nil {
+			return nil, err
+		}
+		stopped, err := stops.Read(ctx, q, p.Ids)
+		if err != nil {
+			return nil, err
+		}
+		for i, name := range p.Subscribers {
+			if stop := stopped.Events[p.Ids[i]][name]; stop.State == stops.Barred {
+				stopped.Put(p.Ids[i], name, stop.As(stops.Spared))
+				lifted = append(lifted, states.Part{Event: p.Ids[i], Subscriber: name})
+			}
+		}
+		if err := q.ExpandPast(ctx, eventsdb.ExpandPastParams(batchOf(lifted))); err != nil {
+			return nil, err
+		}
+		return lifted, stopped.Store(ctx, q)
+	}
+	return o.applyInBatches(ctx, db, once.ActionID(ctx), inspect.VerbRestore, batchesByID(parts), unbar)
 }

@@ -2,13 +2,11 @@ package actions
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
@@ -47,7 +45,7 @@ const LookAhead = 100
 // [inspect.Follow] reports the progress. A retry does not end a [status.ReceiverPause].
 //
 // A dead letter gets one attempt, and is dead again if that fails. Meanwhile it blocks the later
-// events of its aggregate.
+// events of its aggregate. If an operator has stopped the delivery, the retry undoes that.
 //
 // Retry commits in batches. Even after an error, the result counts the batches that were committed.
 func Retry(ctx context.Context, db transaction.DB, parts []states.Part, o Order) (done Retried, err error) {
@@ -148,17 +146,35 @@ func retryBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (r retryR
 		return r, err
 	}
 
-	// An event without a subscriber stays as it is, but the log must show the end of its
-	// withdrawal.
-	var unclaimed []states.Part
-	for _, o := range r.owed {
-		if o.Subscriber == "" {
-			unclaimed = append(unclaimed, states.Part{Event: o.OutboxID})
+	return r, r.lift(ctx, q, p)
+}
+
+// lift ends the stops of the retried deliveries. For an event without a subscriber, that is all
+// that a retry does.
+func (r *retryResult) lift(ctx context.Context, q *eventsdb.Queries, p partBatch) error {
+	stopped, err := stops.Read(ctx, q, p.Ids)
+	if err != nil || len(stopped.Events) == 0 {
+		return err
+	}
+	known, err := states.ReadRoster(ctx, q)
+	if err != nil {
+		return err
+	}
+	rowReaders := known.MembersWhere((*states.Member).IsRowReader)
+	for _, part := range r.parts {
+		stopped.Lift(part.Event, states.StopName(part.Subscriber))
+		for _, m := range rowReaders {
+			if part.Subscriber == "" {
+				stopped.Lift(part.Event, states.StopName(m.Name))
+			}
 		}
 	}
-	withdrawn, err := inspect.WithdrawalsAmong(ctx, reasons.NewLog(q), unclaimed)
-	r.parts = append(r.parts, slices.SortedFunc(maps.Keys(withdrawn), states.CompareParts)...)
-	return r, err
+	for _, o := range r.owed {
+		if o.Subscriber == "" && stopped.Lift(o.OutboxID, stops.Whole) {
+			r.parts = append(r.parts, states.Part{Event: o.OutboxID})
+		}
+	}
+	return stopped.Store(ctx, q)
 }
 
 // add merges the result of a committed batch into r.

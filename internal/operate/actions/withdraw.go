@@ -2,56 +2,84 @@ package actions
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/group/reasons"
-	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/once"
-	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
-// Withdrawn is the result of [Withdraw].
+// Withdrawn is the result of [Withdraw] and [Pass].
 type Withdrawn struct {
-	// Action is the id to pass to [inspect.PartsOfAction].
+	Outlasting
+	// Action is the id to pass to [inspect.FindStopped].
 	Action uuid.UUID
 	// Parts counts the stopped deliveries.
 	Parts int
-	// Ended counts those of them that belonged to a replay or resend. The others are dead letters.
+	// Ended counts those of them that have left a replay or resend.
 	Ended int
+	// Barred counts those of them that were not outstanding. All others are now dead letters.
+	Barred int
 }
+
+// Dead returns the number of stopped deliveries that are dead letters.
+func (w Withdrawn) Dead() int { return w.Parts - w.Ended - w.Barred }
 
 // WithdrawOptions configures [Withdraw].
 type WithdrawOptions struct {
 	Order
+	// State is the state in which the parts were found. Two states change the effect:
+	//
+	//   - [states.InReplay] only ends replays and resends. Their deliveries are then as before.
+	//   - [states.All] also takes parts that are not outstanding, and keeps them from replays.
+	State states.State
 	// Everyone also withdraws the events from subscribers that get their type later. By default,
 	// that applies only to one that takes the type over from a subscriber of the parts.
 	Everyone bool
+	// Wait limits the wait for running calls. Defaults to [DefaultWait].
+	Wait time.Duration
 	// Progress is called after each batch, with the number of parts examined so far. It may be nil.
 	Progress func(examined, all int)
+
+	passes bool // see [Pass]
 }
 
 // Withdraw stops deliveries that must not be made. Use [inspect.FindUndelivered] to get the parts.
 //
-// A first delivery becomes a withdrawn dead letter, and so does an ordinary dead letter.
-// [inspect.Find], [FindHandled] and [Replay] skip it, even after it is discarded. To get it back,
-// pass the result of [inspect.PartsOfAction] to [Retry], or to [ResendParts] after a discard.
+// A delivery becomes a dead letter, which [inspect.Find], [FindRepeats] and [Replay] skip, even
+// after it is discarded. To get it back, pass the result of [inspect.FindStopped] to [Retry], or to
+// [ResendParts] after a discard. If the subscriber has had the event before, its replay or resend
+// is ended instead, and later ones skip the event.
 //
-// A delivery of a replay or resend is ended instead. It is then as it was before that request, and
-// leaves no dead letter.
+// Withdraw holds the subscribers, and first waits for the running calls of the parts. It leaves out
+// those that succeed. If a call outlasts the wait and then succeeds, its dead letter is deleted.
 //
-// Withdraw commits in batches, so [Pause] the subscribers first. Even after an error, the result
-// counts the batches that were committed. A handler call that has begun can still succeed, as with
-// [PassUndelivered], and its delivery is then still listed as withdrawn.
+// Withdraw commits in batches. Even after an error, the result counts the batches that were
+// committed.
 func Withdraw(ctx context.Context, db transaction.DB, parts []states.Part, o WithdrawOptions) (done Withdrawn, err error) {
 	defer errtext.Wrap(&err, "pass")
 	done.Action = once.ActionID(ctx)
+	parts = states.SortedParts(parts)
+	h := &hold{db: db, wait: o.Wait, concerns: func(call states.Part) bool {
+		_, found := slices.BinarySearchFunc(parts, call, states.CompareParts)
+		return found
+	}}
+	for _, part := range parts {
+		if part.Subscriber != "" && !slices.Contains(h.subscribers, part.Subscriber) {
+			h.subscribers = append(h.subscribers, part.Subscriber)
+		}
+	}
+	defer h.release(ctx, &err)
+	if err := h.keep(ctx); err != nil {
+		return done, err
+	}
 	batches, err := batchesByAggregate(ctx, db, parts)
 	if err != nil {
 		return done, err
@@ -59,19 +87,24 @@ func Withdraw(ctx context.Context, db transaction.DB, parts []states.Part, o Wit
 
 	examined := 0
 	for _, p := range batches {
-		var withdrawn, ended []states.Part
+		if err := h.keep(ctx); err != nil {
+			return done, err
+		}
+		done.Outlasting = h.Outlasting
+		var b *stopBatch
 		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) (err error) {
-			withdrawn, ended, err = withdrawBatch(ctx, q, p)
+			b, err = o.stop(ctx, q, done.Action, p)
 			if err != nil {
 				return err
 			}
-			return o.recordBatch(ctx, q, done, withdrawn, ended)
+			return o.recordBatch(ctx, q, done, b)
 		})
 		if err != nil {
 			return done, err
 		}
-		done.Parts += len(withdrawn) + len(ended)
-		done.Ended += len(ended)
+		done.Parts += len(b.dead) + len(b.ended) + len(b.barred)
+		done.Ended += len(b.ended)
+		done.Barred += len(b.barred)
 		examined += len(p.Ids)
 		if o.Progress != nil {
 			o.Progress(examined, len(parts))
@@ -80,137 +113,31 @@ func Withdraw(ctx context.Context, db transaction.DB, parts []states.Part, o Wit
 	return done, nil
 }
 
-// recordBatch logs a batch. done counts the batches before it.
-func (o WithdrawOptions) recordBatch(ctx context.Context, q *eventsdb.Queries, done Withdrawn, withdrawn, ended []states.Part) error {
-	if len(withdrawn) > 0 && done.Parts == done.Ended {
-		verb := inspect.Verb(reasons.VerbWithdraw)
+// Pass is like [Withdraw] for deliveries that block their aggregates, such as an event that keeps
+// failing or that crashes the process. Each becomes a dead letter, even in a replay, and the later
+// events follow once its call has returned. Pass skips dead letters.
+//
+// Pass gives up ordering: if such a dead letter is retried, it arrives after the events that
+// overtook it.
+func Pass(ctx context.Context, db transaction.DB, parts []states.Part, o Order) (Withdrawn, error) {
+	return Withdraw(ctx, db, parts, WithdrawOptions{Order: o, passes: true})
+}
+
+// recordBatch logs a batch. done counts the batches before it. The previous release recognises a
+// withdrawal by its first row, so that it stays one after a rollback.
+func (o WithdrawOptions) recordBatch(ctx context.Context, q *eventsdb.Queries, done Withdrawn, b *stopBatch) error {
+	stopped := states.SortedParts(slices.Concat(b.dead, b.barred))
+	if len(stopped) > 0 && !o.passes && done.Parts == done.Ended {
+		verb := inspect.Verb("withdraw")
 		if o.Everyone {
-			verb = reasons.VerbWithdrawAll
+			verb = "withdraw-all"
 		}
 		if err := o.record(ctx, q, done.Action, verb, nil); err != nil {
 			return err
 		}
 	}
-	if err := o.recordIfAny(ctx, q, done.Action, inspect.VerbPass, withdrawn); err != nil {
+	if err := o.recordIfAny(ctx, q, done.Action, inspect.VerbPass, stopped); err != nil {
 		return err
 	}
-	return o.recordIfAny(ctx, q, done.Action, inspect.VerbEnd, ended)
-}
-
-// withdrawBatch stops the deliveries in p, each as its reason demands.
-func withdrawBatch(ctx context.Context, q *eventsdb.Queries, p partBatch) (withdrawn, ended []states.Part, err error) {
-	// A takeover must not turn waiting events into owed rows meanwhile.
-	if err := q.HoldRoster(ctx, pgnames.RosterLock); err != nil {
-		return nil, nil, err
-	}
-	if err := lockToPass(ctx, q, p); err != nil {
-		return nil, nil, err
-	}
-	r, err := states.ReadRoster(ctx, q)
-	if err != nil {
-		return nil, nil, err
-	}
-	sorted, err := sortByReason(ctx, r, p)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	// A dead letter needs only its entry in the log.
-	known, err := inspect.WithdrawalsAmong(ctx, r.Log, sorted.dead)
-	if err != nil {
-		return nil, nil, err
-	}
-	for _, part := range sorted.dead {
-		if _, isWithdrawn := known[part]; !isWithdrawn {
-			withdrawn = append(withdrawn, part)
-		}
-	}
-	if len(sorted.active) > 0 {
-		passed, err := passOutstanding(ctx, r, batchOf(sorted.active), sorted.events)
-		if err != nil {
-			return nil, nil, err
-		}
-		for _, part := range passed {
-			if sorted.unwanted[part] { // StoreWithdrawn replaces the error.
-				sorted.idle = append(sorted.idle, part)
-			} else {
-				withdrawn = append(withdrawn, part)
-			}
-		}
-	}
-	if len(sorted.idle) > 0 {
-		stored, err := q.StoreWithdrawn(ctx, eventsdb.StoreWithdrawnParams(batchOf(sorted.idle)))
-		if err != nil {
-			return nil, nil, err
-		}
-		for _, row := range stored {
-			withdrawn = append(withdrawn, states.Part{Event: row.OutboxID, Subscriber: row.Subscriber})
-		}
-	}
-	return states.SortedParts(withdrawn), sorted.requested, endRequests(ctx, q, sorted.requested)
-}
-
-// sortedByReason holds the deliveries of a batch by the way in which they are stopped.
-type sortedByReason struct {
-	events    map[int64]*states.Derived
-	requested []states.Part // of a replay or resend
-	idle      []states.Part // they wait for a deploy
-	dead      []states.Part // they have failed permanently
-	active    []states.Part // all others
-	// unwanted holds the active ones whose error is [roster.Unwanted]. A deploy that adds the type
-	// would revive a dead letter with that error.
-	unwanted map[states.Part]bool
-}
-
-func sortByReason(ctx context.Context, r *states.Roster, p partBatch) (sorted sortedByReason, err error) {
-	all, err := r.Stoppable(ctx, p.Ids)
-	if err != nil {
-		return sorted, err
-	}
-	sorted.events = make(map[int64]*states.Derived)
-	sorted.unwanted = make(map[states.Part]bool)
-	var events []states.Event
-	deliveries := make(map[states.Part]states.Delivery)
-	for _, s := range all {
-		sorted.events[s.ID] = s
-		events = append(events, s.Event)
-		for _, l := range s.LackedBy {
-			deliveries[states.Part{Event: s.ID, Subscriber: l.Subscriber}] = l
-			if l.State == states.Dead {
-				deliveries[l.Part(s.ID)] = l
-			}
-		}
-	}
-	isRequested, err := r.Requested(ctx, events)
-
-	for i, name := range p.Subscribers {
-		part := states.Part{Event: p.Ids[i], Subscriber: name}
-		switch l := deliveries[part]; {
-		case isRequested[states.Part(part)]:
-			sorted.requested = append(sorted.requested, part)
-		case l.Idle:
-			sorted.idle = append(sorted.idle, part)
-		case l.State == states.Dead:
-			sorted.dead = append(sorted.dead, l.Part(part.Event))
-		default:
-			sorted.active = append(sorted.active, part)
-			sorted.unwanted[part] = l.LastError == roster.Unwanted
-		}
-	}
-	return sorted, err
-}
-
-// endRequests takes deliveries out of their replays and resends.
-func endRequests(ctx context.Context, q *eventsdb.Queries, parts []states.Part) error {
-	if len(parts) == 0 {
-		return nil
-	}
-	p := batchOf(parts)
-	if err := q.ExpandPast(ctx, eventsdb.ExpandPastParams(p)); err != nil {
-		return err
-	}
-	if err := q.DeleteRequested(ctx, eventsdb.DeleteRequestedParams(p)); err != nil {
-		return err
-	}
-	return q.AnnouncePass(ctx, p.Subscribers)
+	return o.recordIfAny(ctx, q, done.Action, inspect.VerbEnd, b.ended)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/fixture"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
@@ -66,19 +67,19 @@ func TestFindUndelivered(t *testing.T) {
 		}
 	}
 
-	for _, state := range []states.State{"", states.Dead, states.Published, states.All} {
+	for _, state := range []states.State{"", states.Dead, states.Published} {
 		_, err := inspect.FindUndelivered(t.Context(), db.Pool, inspect.Filter{State: state})
 		if err == nil {
 			t.Errorf("the state %q was accepted", state)
 		}
 	}
-	_, err = inspect.PartsOfAction(t.Context(), db.Pool, uuid.New())
+	_, err = inspect.FindStopped(t.Context(), db.Pool, uuid.New(), inspect.Filter{})
 	if !errors.Is(err, inspect.ErrNoAction) {
 		t.Errorf("an unknown action: %v", err)
 	}
 }
 
-// Passing a failed event makes the next one due. That one must still be withdrawn afterwards.
+// The event that a withdrawn retry has blocked can be withdrawn afterwards.
 func TestWithdrawInSeveralTransactions(t *testing.T) {
 	t.Parallel()
 	db := fixture.DatabaseWithEvents(t, fixture.IsRetrying, fixture.IsPending, fixture.IsPending)
@@ -86,7 +87,7 @@ func TestWithdrawInSeveralTransactions(t *testing.T) {
 	for _, id := range []int64{1, 2} {
 		withdraw(t, db.Pool, states.Part{Event: id, Subscriber: "mail"})
 	}
-	if got := fmt.Sprint(fixture.EventStates(t, db)); got != "map[1:dead 2:dead 3:retrying]" {
+	if got := fmt.Sprint(fixture.EventStates(t, db)); got != "map[1:dead 2:dead 3:pending]" {
 		t.Error(got)
 	}
 }
@@ -141,7 +142,7 @@ func TestWithdrawBesideAReplay(t *testing.T) {
 		t.Fatal(err)
 	}
 	expand()
-	assertOwedRows(t, db, "1 mail", "2 mail dead", "3 mail onward")
+	assertOwedRows(t, db, "1 mail", "2 mail dead", "3 mail")
 }
 
 // A delivery that a worker records during the withdrawal does not become a dead letter.
@@ -180,4 +181,24 @@ func withdraw(t *testing.T, db transaction.DB, parts ...states.Part) {
 	if err != nil || done.Parts != 1 {
 		t.Errorf("withdrew %d of %v, want 1: %v", done.Parts, parts, err)
 	}
+}
+
+// A worker of the previous release expands a replay without its request. Ending the replay must
+// still take those rows, and no first delivery.
+func TestReplayThatAnOldWorkerExpands(t *testing.T) {
+	t.Parallel()
+	db := fixture.DatabaseWithEvents(t, fixture.IsPublished, fixture.IsPublished, fixture.IsPublished)
+	fixture.RegisterSubscribers(t, db, "mail")
+	_, err := actions.Replay(t.Context(), db.Pool, "mail", actions.ReplayOptions{})
+	expect.NoError(t, err)
+	const owe = "INSERT INTO events.outbox_owed SELECT id, 'mail', aggregate_type, aggregate_id, false FROM events.outbox WHERE id = "
+	db.Exec(t, "-- name: ExpandOnward :many\nWITH plain AS (UPDATE events.outbox_owed SET onward = false) "+owe+"2")
+	db.Exec(t, owe+"3")
+	expect.Equal(t, "requests", fixture.QueryValue[int](t, db, "SELECT count(DISTINCT request) FROM events.outbox_owed"), 1)
+
+	parts, err := inspect.FindUndelivered(t.Context(), db.Pool, inspect.Filter{State: states.InReplay})
+	expect.NoError(t, err)
+	_, err = actions.Withdraw(t.Context(), db.Pool, parts, actions.WithdrawOptions{State: states.InReplay})
+	expect.NoError(t, err)
+	assertOwedRows(t, db, "3 mail")
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/outbox/outbox/internal/group/periods"
-	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
@@ -47,10 +47,10 @@ type Outcome struct {
 	Outstanding *states.Delivery `json:"outstanding,omitempty"`
 	// CanResend is true if actions.Resend would send the event to this subscriber.
 	CanResend bool `json:"can_resend,omitempty"`
-	// Withdrawal is set if an operator has withdrawn the delivery. The answer is then
-	// [Outstanding] while its dead letter exists, and [Discarded] after that. It is
-	// [NotSubscribed] if the subscriber got the type too late to have a dead letter.
-	Withdrawal *reasons.Withdrawal `json:"withdrawal,omitempty"`
+	// Withdrawal is set if an operator has stopped the delivery. The answer is then [Outstanding]
+	// while its dead letter exists, and [Discarded] after that. Any other answer means that only
+	// replays and resends are stopped.
+	Withdrawal *states.Withdrawal `json:"withdrawal,omitempty"`
 }
 
 // Failed reports whether the delivery is retrying or dead.
@@ -62,12 +62,8 @@ func (o Outcome) Failed() bool {
 type Event struct {
 	*states.Derived
 	Failures  []eventsdb.AttemptsOfRow
-	Actions   []eventsdb.ActionsOnRow
 	Stopped   map[string]string // why a subscriber currently receives no events
 	Unclaimed bool              // it is a dead letter because its type has no subscriber
-	GivenUp   bool              // an operator has discarded the event as a whole
-
-	Withdrawals *reasons.Withdrawals
 }
 
 // Outcomes returns the event's outcome for each subscriber, sorted by name.
@@ -106,18 +102,19 @@ func Outcomes(ctx context.Context, r *states.Roster, d *Event) ([]Outcome, error
 			o.Reason = "the running worker has not registered its subscribers"
 		default:
 			v := history.verdictFor(current, history.subscriptionsOf(m.Name))
-			if w := d.Withdrawals.Of(d.ID, m.Name); w != nil && !history.gotAnyway(current, w.At) {
-				v = verdict{NotSubscribed, withdrawnBy(w)}
-				if w.Discarded {
-					v.answer = Discarded
-				}
-				o.Withdrawal = w
+			o.Withdrawal = d.WithdrawalFor(m.Name)
+			switch w := o.Withdrawal; {
+			case w == nil:
+			case d.Stops[m.Name].State == stops.Discarded, w.Discarded && v.answer == NotSubscribed:
+				v = verdict{Discarded, stoppedBy(w)}
+			case v.answer != Unknown:
+				v.reason = stoppedBy(w)
 			}
 			o.Answer = v.answer
 			o.Reason = v.reason
 			o.CanResend = slices.Contains(d.DoneBy, m.Name) && !m.OwnPoller && !history.skipsNow(m.Name)
 		}
-		if (o.Answer == Outstanding || o.Answer == Discarded) && history.mayHaveRepeated(m.Name) && !d.isWithdrawn(m.Name) {
+		if o.Outstanding != nil && o.Outstanding.Request.Valid {
 			o.Reason = strings.TrimPrefix(o.Reason+"; it may have been delivered before a resend or replay", "; ")
 		}
 		all = append(all, o)
@@ -202,28 +199,19 @@ func withStandbys(all []Outcome, awaiting []string) []Outcome {
 	return all
 }
 
-// isWithdrawn reports whether the event is withdrawn from a subscriber, which thus never had it.
-func (d *Event) isWithdrawn(subscriber string) bool {
-	name := subscriber
-	if outstanding := d.OutstandingFor(subscriber); len(outstanding) > 0 {
-		name = outstanding[0].Part(d.ID).Subscriber
-	}
-	return d.Withdrawals.Of(d.ID, name) != nil
-}
-
 // outcomeOf returns the outcome for a subscriber that has yet to receive the event.
 func (d *Event) outcomeOf(l states.Delivery) Outcome {
 	o := Outcome{Subscriber: l.Subscriber, Answer: Outstanding, Outstanding: &l}
 	if why := d.Stopped[l.Subscriber]; why != "" {
 		o.Reason = l.Subscriber + " " + why
 	}
-	if w := d.Withdrawals.Of(d.ID, l.Subscriber); w != nil && l.State != states.Dead {
-		o.Reason = strings.TrimSuffix(withdrawnBy(w)+"; "+o.Reason, "; ")
+	if w := d.WithdrawalFor(l.Subscriber); w != nil && l.State != states.Dead && !l.Request.Valid {
+		o.Reason = strings.TrimSuffix(stoppedBy(w)+"; "+o.Reason, "; ")
 		o.Withdrawal = w
 	}
 	return o
 }
 
-func withdrawnBy(w *reasons.Withdrawal) string {
+func stoppedBy(w *states.Withdrawal) string {
 	return "withdrawn by " + w.By + ", action " + w.Action.String()
 }

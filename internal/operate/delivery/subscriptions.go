@@ -5,24 +5,19 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
-
-	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/typepattern"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// subscriptionHistory holds the past subscriptions and replays that affect one event. The database
+// subscriptionHistory holds the past subscriptions that affect one event. The database
 // does not record whether a subscriber handled an event or skipped it, so [verdict] infers
 // that from this history.
 type subscriptionHistory struct {
 	event         *Event
 	unavailable   string         // why the history cannot be read, or ""
 	subscriptions []subscription // sorted by subscriber, then by time
-	replays       []eventsdb.ReplaysReachingRow
 }
 
 // subscription is a row of events.outbox_subscription: a time span during which a subscriber's name
@@ -73,9 +68,7 @@ func readSubscriptionHistory(ctx context.Context, q *eventsdb.Queries, d *Event)
 		h.subscriptions = append(h.subscriptions, s)
 		previous = s
 	}
-
-	h.replays, err = q.ReplaysReaching(ctx, d.ID)
-	return h, err
+	return h, nil
 }
 
 // newSubscription works out how the subscription in row treats an event of eventType. received is
@@ -156,15 +149,6 @@ func (h *subscriptionHistory) wasCalled(subscriber, name string) bool {
 func (h *subscriptionHistory) skipsNow(subscriber string) bool {
 	subscriptions := h.subscriptionsOf(subscriber)
 	return len(subscriptions) > 0 && subscriptions[len(subscriptions)-1].onRead.answer == NotSubscribed
-}
-
-// RecordReplayEnd records that a replay has queued all its events, so that they can later count as
-// delivered.
-func RecordReplayEnd(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, since time.Time) error {
-	return q.RecordReplayEnd(ctx, eventsdb.RecordReplayEndParams{
-		Action: action,
-		Since:  pgtype.Timestamptz{Time: since, Valid: true},
-	})
 }
 
 // PruneHistory deletes the subscriptions that are older than all events, if the role may do so.

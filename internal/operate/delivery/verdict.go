@@ -1,10 +1,11 @@
 package delivery
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
-	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/schema"
@@ -13,16 +14,15 @@ import (
 // verdict says whether a subscriber received an event whose delivery is no longer
 // outstanding. Successful deliveries are not recorded, so the verdict is inferred from the
 // subscriber's subscriptions: the time spans in which its name and event types did not change.
-// Five rules apply:
+// Four rules apply:
 //
 //  1. The subscriber read the event during the last subscription that began while the event was
 //     still unread. It handled the event if the types matched, and skipped it otherwise.
 //  2. A row in events.outbox_owed is removed only by a success or a discard. So a skipped event was
-//     delivered after all if it got such a row later. That happens when a standby takes over, when
-//     a new subscriber claims an event that had no subscriber, and when an operator acts.
+//     delivered after all if it got such a row later. The history lists the rows of deploys, and
+//     events.outbox_mark.served has all that have succeeded since schema 29.
 //  3. If two histories are possible and their answers differ, the answer is unknown.
 //  4. A move or merge records the events that it reassigns, which overrides rules 1 and 2.
-//  5. A replay or resend that an operator has ended is no evidence of a delivery.
 type verdict struct {
 	answer Answer
 	reason string
@@ -51,26 +51,12 @@ func (v verdict) then(next verdict) verdict {
 	return next
 }
 
-// maxActions is the LIMIT of the query ActionsOn. A list of that length may be incomplete.
-const maxActions = 100
-
-// The verbs of events.outbox_action that affect a verdict.
-const (
-	verbRetry   = "retry"
-	verbResend  = reasons.VerbResend
-	verbDiscard = reasons.VerbDiscard
-	verbEnd     = reasons.VerbEnd
-)
-
 // verdictBuilder steps through one subscriber's history, and updates the verdict as it goes.
 type verdictBuilder struct {
 	*subscriptionHistory
 	subscriber eventsdb.SubscribersOfEventRow
 	timeline   []subscription // the subscriber's subscriptions, oldest first
 	verdict    verdict
-	// wasDelivered is true if the verdict was "delivered" when a replay or resend found the event
-	// settled.
-	wasDelivered bool
 }
 
 // verdictFor infers whether subscriber, whose subscriptions are in timeline, received the event.
@@ -80,24 +66,34 @@ func (h *subscriptionHistory) verdictFor(subscriber eventsdb.SubscribersOfEventR
 		return unknownBecause(h.unavailable)
 	case len(timeline) == 0 || !slices.Equal(timeline[len(timeline)-1].Types, subscriber.Types):
 		return unknownBecause("the history of its subscriptions is incomplete")
-	case len(h.event.Actions) >= maxActions:
-		return unknownBecause("operators have changed this event too often to follow")
 	}
 
 	b := &verdictBuilder{subscriptionHistory: h, subscriber: subscriber, timeline: timeline}
 	b.verdict = unknownBecause("the event is older than the history of subscriptions")
 	for i, s := range timeline {
-		b.wasDelivered = b.wasDelivered || b.verdict.answer == Delivered && s.isReplayStart() && s.isSettled()
 		b.applyRead(s)
 		b.applyOwed(s)
 		b.applyMove(s)
 		b.applyDeletion(i)
-		b.applyActions(i)
+	}
+	if subscriber.Served && b.verdict.answer != Delivered {
+		return b.servedVerdict()
 	}
 	if b.verdict.answer == NotSubscribed && b.verdict.reason != reasonCeded {
 		b.checkSkip()
 	}
 	return b.verdict
+}
+
+// servedVerdict returns the verdict for an owed row that has succeeded. A subscriber also succeeds
+// if it skips an event from another service.
+func (b *verdictBuilder) servedVerdict() (v verdict) {
+	for _, s := range b.timeline {
+		if s.matches {
+			v = cmp.Or(v, s.onRead).or(s.onRead, "it has changed whether it takes received events")
+		}
+	}
+	return cmp.Or(v, verdict{answer: Delivered})
 }
 
 // during reports whether at falls within the subscription b.timeline[i].
@@ -121,17 +117,6 @@ func (b *verdictBuilder) conclude(v verdict, recorded time.Time) {
 		v = b.verdict.or(v, reasonReusedID)
 	}
 	b.verdict = v
-}
-
-// concludeRead is like [verdictBuilder.conclude], for a record that the delivery was outstanding at
-// the given time. It applies rule 5 of [verdict].
-func (b *verdictBuilder) concludeRead(v verdict, recorded time.Time) {
-	switch b.fateOf(b.subscriber.Name, recorded) {
-	case completed:
-		b.conclude(v, recorded)
-	case perhapsEnded:
-		b.verdict = b.verdict.or(v, "a replay or resend was ended, perhaps before it had delivered this event")
-	}
 }
 
 // applyRead applies rule 1 of [verdict] to s.
@@ -161,7 +146,7 @@ func (b *verdictBuilder) applyOwed(s subscription) {
 	switch {
 	case !s.matches:
 	case s.Owed, claimed && !b.claimContested(s):
-		b.concludeRead(readAgain, s.RecordedAt.Time)
+		b.conclude(readAgain, s.RecordedAt.Time)
 	case claimed:
 		b.verdict = b.verdict.or(readAgain, "the event had no subscriber, and this one may have claimed it")
 	case s.MaybeOwed:
@@ -176,9 +161,6 @@ func (b *verdictBuilder) applyMove(s subscription) {
 	switch {
 	case s.Inherited && !s.Owed:
 		b.verdict = unknownBecause("a merged subscriber or an earlier version has settled it")
-	case s.Ceded && b.wasDelivered:
-	case s.Ceded && b.mayHaveRepeated(s.Subscriber):
-		b.verdict = unknownBecause(reasonCeded + ", perhaps only for a resend or replay")
 	case s.Ceded:
 		b.conclude(verdict{NotSubscribed, reasonCeded}, s.RecordedAt.Time)
 	}
@@ -188,7 +170,7 @@ func (b *verdictBuilder) applyMove(s subscription) {
 // subscriber stays a dead letter until a new subscriber claims it. But another worker program may
 // have claimed it first, or an operator may have discarded it.
 func (b *verdictBuilder) claimContested(s subscription) bool {
-	return b.event.GivenUp || slices.ContainsFunc(b.subscriptions, func(other subscription) bool {
+	return b.event.Stops[stops.Whole].Applies() || slices.ContainsFunc(b.subscriptions, func(other subscription) bool {
 		return other.Unclaimed && other.matches && !other.RegisteredAt.Time.Equal(s.RegisteredAt.Time)
 	})
 }
@@ -209,72 +191,7 @@ func (b *verdictBuilder) applyDeletion(i int) {
 		// have set the bit.
 		return
 	}
-
-	var lastFailure time.Time
-	for _, f := range d.Failures {
-		if f.Subscriber == b.subscriber.Name || f.Subscriber == b.timeline[i].Name {
-			lastFailure = f.EndedAt.Time
-		}
-	}
-
-	retried := false
-	for _, a := range d.Actions {
-		if !slices.Contains(a.Subscribers, "") {
-			continue
-		}
-		if a.Verb == verbDiscard && !a.DoneAt.Time.Before(*d.PublishedAt) {
-			b.verdict = verdict{Discarded, "by " + a.Operator}
-			return
-		}
-		retried = a.Verb == verbRetry && a.DoneAt.Time.After(lastFailure)
-	}
-	if !retried {
-		b.verdict = unknownBecause("after its failures it either succeeded, or a DELETE removed it")
-	}
-}
-
-// applyActions applies rule 2 of [verdict] to the operators' actions and replays during
-// b.timeline[i].
-func (b *verdictBuilder) applyActions(i int) {
-	s := b.timeline[i]
-	var discardedAt time.Time
-	for _, a := range b.event.Actions {
-		switch {
-		case !b.during(i, a.DoneAt.Time):
-		case a.Verb == verbDiscard && slices.Contains(a.Subscribers, "") && b.verdict.answer == Discarded:
-			discardedAt = a.DoneAt.Time
-		case !slices.Contains(a.Subscribers, s.Name), a.Verb == verbEnd:
-		case a.Verb == verbDiscard:
-			discardedAt = a.DoneAt.Time
-			b.conclude(verdict{Discarded, "by " + a.Operator}, a.DoneAt.Time)
-		case s.matches:
-			b.wasDelivered = b.wasDelivered || b.verdict.answer == Delivered && a.Verb == verbResend
-			b.concludeRead(b.verdict.then(s.onRead), a.DoneAt.Time)
-		}
-	}
-
-	for _, replay := range b.replays {
-		overlaps := b.during(i, replay.BeganAt.Time) || b.during(i, replay.EndedAt.Time)
-		if overlaps && s.matches && replay.Subscriber == s.Name && replay.EndedAt.Time.After(discardedAt) {
-			b.applyReplay(i, replay, discardedAt)
-		}
-	}
-}
-
-// applyReplay updates the verdict for a replay that overlaps b.timeline[i]. The result is certain
-// only if the replay covered the event, ran entirely within that subscription, and began after the
-// last discard.
-func (b *verdictBuilder) applyReplay(i int, replay eventsdb.ReplaysReachingRow, discardedAt time.Time) {
-	readAgain := b.verdict.then(b.timeline[i].onRead)
-	included := replay.Since.Valid && !b.event.OccurredAt.Before(replay.Since.Time) && !b.subscriber.Withheld
-	withinSubscription := b.during(i, replay.BeganAt.Time) && b.during(i, replay.EndedAt.Time)
-	undisturbed := withinSubscription && replay.BeganAt.Time.After(discardedAt)
-	switch {
-	case included && undisturbed:
-		b.concludeRead(readAgain, replay.BeganAt.Time)
-	case b.fateOf(b.subscriber.Name, replay.BeganAt.Time) != ended:
-		b.verdict = b.verdict.or(readAgain, "a replay may have included this event")
-	}
+	b.verdict = unknownBecause("after its failures it either succeeded, or a DELETE removed it")
 }
 
 // checkSkip double-checks the verdict "not subscribed". It looks for signs that a subscriber of

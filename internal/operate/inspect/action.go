@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/outbox/outbox/internal/group/stops"
 )
 
 // Verb is the kind of an operator's [Action].
@@ -18,8 +20,9 @@ const (
 	VerbPause   Verb = "pause"   // actions.Pause
 	VerbResume  Verb = "resume"  // actions.Resume
 	VerbErase   Verb = "erase"   // admin.Erase
-	VerbReplay  Verb = "replay"  // actions.Replay; lets workers tell a replay from a redelivery
+	VerbReplay  Verb = "replay"  // actions.Replay
 	VerbCancel  Verb = "cancel"  // actions.CancelScheduledEvent
+	VerbRestore Verb = "restore" // actions.Unbar
 	VerbEnd     Verb = "end"     // actions.Withdraw, for the deliveries of a replay or resend
 )
 
@@ -53,11 +56,8 @@ func (d *Detail) Describe(a Action) string {
 	return text
 }
 
-// GivenUp reports whether an operator has discarded the event for any of the given subscribers.
+// GivenUp reports whether an operator has discarded the event for any of the given subscribers. The
+// empty name stands for the whole event.
 func (d *Detail) GivenUp(subscribers ...string) bool {
-	return slices.ContainsFunc(d.Actions, func(a Action) bool {
-		return a.Verb == VerbDiscard && slices.ContainsFunc(a.Subscribers, func(name string) bool {
-			return slices.Contains(subscribers, name)
-		})
-	})
+	return slices.ContainsFunc(subscribers, func(name string) bool { return d.stops[name].State == stops.Discarded })
 }

@@ -40,8 +40,8 @@ type Filter struct {
 	OlderThan time.Duration
 	// NewerThan selects the events that occurred less than this long ago.
 	NewerThan time.Duration
-	// IncludeWithdrawn makes [Find] and actions.FindHandled return withdrawn deliveries too. Lists and
-	// counts always include them.
+	// IncludeWithdrawn makes [Find] return withdrawn deliveries too. Lists and counts always
+	// include them.
 	IncludeWithdrawn bool
 
 	// aggregateName is the text passed to SetAggregate. It is empty if AggregateType and
@@ -247,7 +247,7 @@ func List(ctx context.Context, db transaction.DB, f Filter, p states.Page) (l Li
 	return l, err
 }
 
-// completePage fills in the aggregate keys, withdrawals and attempt counts of events. If the first
+// completePage fills in the aggregate keys and attempt counts of events. If the first
 // page is empty, it checks that f.Subscriber exists, so that a typo does not look like an empty
 // backlog.
 func completePage(ctx context.Context, r *states.Roster, f Filter, p states.Page, events []states.Event) error {
@@ -255,9 +255,6 @@ func completePage(ctx context.Context, r *states.Roster, f Filter, p states.Page
 		return CheckSubscriberExists(ctx, r.Queries, f.Subscriber)
 	}
 	if err := addAggregateKeys(ctx, r.Queries, events); err != nil {
-		return err
-	}
-	if err := addWithdrawals(ctx, r, events); err != nil {
 		return err
 	}
 	return countAttempts(ctx, r.Queries, events)

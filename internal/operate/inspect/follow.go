@@ -3,13 +3,10 @@ package inspect
 import (
 	"context"
 	"errors"
-	"slices"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
@@ -57,11 +54,7 @@ func Follow(ctx context.Context, db transaction.DB, id uuid.UUID) (p Progress, e
 		}
 		p.Action = Action{Verb: Verb(first.Verb), By: first.Operator, At: first.DoneAt.Time.UTC(), About: first.About}
 
-		params := eventsdb.ActionProgressParams{ID: id, BeganAt: first.DoneAt}
-		if err := addHolders(ctx, q, &params); err != nil {
-			return err
-		}
-		r, err := q.ActionProgress(ctx, params)
+		r, err := q.ActionProgress(ctx, eventsdb.ActionProgressParams{ID: id, BeganAt: first.DoneAt})
 		if err != nil {
 			return err
 		}
@@ -81,106 +74,11 @@ func Follow(ctx context.Context, db transaction.DB, id uuid.UUID) (p Progress, e
 	return p, err
 }
 
-// addHolders tells ActionProgress which subscribers have the action's deliveries today.
-func addHolders(ctx context.Context, q *eventsdb.Queries, p *eventsdb.ActionProgressParams) error {
-	history, err := reasons.NewLog(q).History(ctx)
-	if err != nil || !history.ChangedSince(p.BeganAt.Time) {
-		return err
+// SubscribersOfAction returns a part without an event for each subscriber that an action has named.
+func SubscribersOfAction(ctx context.Context, db transaction.DB, action uuid.UUID) (parts []states.Part, err error) {
+	names, err := transaction.Queries(db).SubscribersOfAction(ctx, action)
+	for _, name := range names {
+		parts = append(parts, states.Part{Subscriber: name})
 	}
-	pairs, err := q.TypesOfAction(ctx, p.ID)
-	for _, pair := range pairs {
-		entry := reasons.Entry{Name: pair.Subscriber, At: p.BeganAt.Time, EventType: pair.EventType}
-		holders := history.Holders(entry)
-		if pair.Subscriber == "" && slices.ContainsFunc(holders, history.IsUnnamed) {
-			continue
-		}
-		// A subscriber that only a standby has had is not in the history, but can have owed rows.
-		if pair.Subscriber != "" && !history.Knows(entry) {
-			holders = append(holders, pair.Subscriber)
-		}
-		for _, holder := range holders {
-			p.Names = append(p.Names, pair.Subscriber)
-			p.EventTypes = append(p.EventTypes, pair.EventType)
-			p.Holders = append(p.Holders, holder)
-		}
-	}
-	return err
-}
-
-// PartsOfAction returns the deliveries that an action has changed, whatever their state is now, or
-// [ErrNoAction]. They name the subscribers that have them today, after any rename or move. A
-// subscriber that is not registered is left out, unless it has a dead letter.
-func PartsOfAction(ctx context.Context, db transaction.DB, action uuid.UUID) (parts []states.Part, err error) {
-	defer errtext.Wrap(&err, "read action "+action.String())
-	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
-		batches, err := q.BatchesOfAction(ctx, action)
-		if err != nil {
-			return err
-		}
-		if len(batches) == 0 {
-			return ErrNoAction
-		}
-		for _, batch := range batches {
-			for i, subscriber := range batch.Subscribers {
-				parts = append(parts, states.Part{Event: batch.OutboxIds[i], Subscriber: subscriber})
-			}
-		}
-		parts, err = todaysParts(ctx, q, action, batches[0].DoneAt.Time, parts)
-		return err
-	})
 	return parts, err
-}
-
-// todaysParts follows the parts that an action has recorded at the given time to their subscribers.
-func todaysParts(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, at time.Time, recorded []states.Part) ([]states.Part, error) {
-	log := reasons.NewLog(q)
-	history, err := log.History(ctx)
-	if err != nil {
-		return nil, err
-	}
-	subscribers := history.Subscribers()
-	allRegistered := !slices.ContainsFunc(recorded, func(p states.Part) bool { return !slices.Contains(subscribers, p.Subscriber) })
-	if history.IsEmpty() || allRegistered && !history.ChangedSince(at) {
-		return recorded, nil
-	}
-	ids := states.EventIDs(recorded)
-	withdrawals, err := log.Withdrawals(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-	events, err := q.StoppedEvents(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-
-	// A withdrawal can also bind subscribers that it does not name.
-	var parts []states.Part
-	byID := make(map[int64]eventsdb.StoppedEventsRow)
-	bound := make(map[int64]bool)
-	subscribers = append(subscribers, "")
-	for _, e := range events {
-		byID[e.ID] = e
-		for _, name := range subscribers {
-			w := withdrawals.Of(e.ID, name)
-			if w != nil && w.Action == action && (name != "" || !w.Discarded) {
-				parts = append(parts, states.Part{Event: e.ID, Subscriber: name})
-				bound[e.ID] = true
-			}
-		}
-	}
-
-	holdersOf := make(map[reasons.Entry][]string)
-	for _, p := range recorded {
-		entry := reasons.Entry{Name: p.Subscriber, At: at, EventType: byID[p.Event].EventType}
-		if _, known := holdersOf[entry]; !known && p.Subscriber != "" {
-			holdersOf[entry] = history.Holders(entry)
-		}
-		for _, name := range holdersOf[entry] {
-			parts = append(parts, states.Part{Event: p.Event, Subscriber: name})
-		}
-		if p.Subscriber == "" && !bound[p.Event] || slices.Contains(byID[p.Event].DeadFor, p.Subscriber) && len(holdersOf[entry]) == 0 {
-			parts = append(parts, p)
-		}
-	}
-	return states.SortedParts(parts), nil
 }

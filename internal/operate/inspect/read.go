@@ -27,9 +27,6 @@ func readEvents(ctx context.Context, r *states.Roster, ids []int64) ([]states.Ev
 	if err := r.ForEachState(ctx, ids, false, func(s *states.Derived) { events = append(events, s.Event) }); err != nil {
 		return events, err
 	}
-	if err := addWithdrawals(ctx, r, events); err != nil {
-		return events, err
-	}
 	return events, addAggregateKeys(ctx, r.Queries, events)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/operate/delivery"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
@@ -48,6 +49,8 @@ type Detail struct {
 	Failures []Failure `json:"failures"`
 	// Actions lists the operators' actions on the event, such as retries.
 	Actions []Action `json:"actions"`
+
+	stops stops.Event
 }
 
 // Failure is one failed delivery attempt.
@@ -105,25 +108,17 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 
 	// A payload that is not an envelope has no aggregate key, so the error can be ignored.
 	envelope, _ := event.ParseEnvelope(s.Payload)
-	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
+	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt), stops: s.Stops}
 	d.AggregateKey = event.OwnKey(s.AggregateType, s.AggregateID, envelope.Metadata.AggregateKey)
 	if err := countLater(ctx, r, d); err != nil {
 		return nil, err
 	}
-	failures, actions, err := d.readHistory(ctx, r.Queries)
+	failures, err := d.readHistory(ctx, r.Queries)
 	if err != nil {
 		return nil, err
 	}
 
-	withdrawals, err := r.Log.Withdrawals(ctx, []int64{id})
-	if err != nil {
-		return nil, err
-	}
-	setWithdrawals(&d.Event, withdrawals)
-
-	d.Has = slices.DeleteFunc(slices.Clone(s.DoneBy), func(name string) bool {
-		return d.GivenUp(name) || withdrawals.Of(id, name) != nil
-	})
+	d.Has = slices.DeleteFunc(slices.Clone(s.DoneBy), func(name string) bool { return s.Stops.Of(name).Withholds() })
 	for _, l := range s.Outstanding {
 		if l.Subscriber != "" {
 			d.Lacks = append(d.Lacks, l.Subscriber)
@@ -135,13 +130,10 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 		return nil, err
 	}
 	d.Outcomes, err = delivery.Outcomes(ctx, r, &delivery.Event{
-		Derived:     s,
-		Failures:    failures,
-		Actions:     actions,
-		Stopped:     d.Stopped,
-		Unclaimed:   d.Unclaimed(),
-		GivenUp:     d.GivenUp(""),
-		Withdrawals: withdrawals,
+		Derived:   s,
+		Failures:  failures,
+		Stopped:   d.Stopped,
+		Unclaimed: d.Unclaimed(),
 	})
 	if err != nil {
 		return nil, err
@@ -211,11 +203,11 @@ func countLater(ctx context.Context, r *states.Roster, d *Detail) error {
 }
 
 // readHistory fills in the event's failed attempts and the operators' actions on it. It also
-// returns their rows.
-func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) ([]eventsdb.AttemptsOfRow, []eventsdb.ActionsOnRow, error) {
+// returns the rows of the attempts.
+func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) ([]eventsdb.AttemptsOfRow, error) {
 	failed, err := q.AttemptsOf(ctx, d.ID)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	lastPanic := make(map[string]int) // subscriber to index in failed
 	for i, f := range failed {
@@ -237,7 +229,7 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) ([]events
 
 	actions, err := q.ActionsOn(ctx, d.ID)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for _, a := range actions {
 		d.Actions = append(d.Actions, Action{
@@ -252,7 +244,7 @@ func (d *Detail) readHistory(ctx context.Context, q *eventsdb.Queries) ([]events
 	one := []states.Event{d.Event}
 	err = countAttempts(ctx, q, one)
 	d.Event = one[0]
-	return failed, actions, err
+	return failed, err
 }
 
 // Delivered returns PublishedAt if every subscriber had received the event by that time. It returns

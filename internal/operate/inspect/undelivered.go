@@ -16,11 +16,12 @@ import (
 )
 
 // UndeliveredStates lists the states that [FindUndelivered] accepts.
-var UndeliveredStates = []states.State{states.Retrying, states.Pending, states.Waiting, states.Held, states.Unpublished, states.InReplay}
+var UndeliveredStates = []states.State{states.Retrying, states.Pending, states.Waiting, states.Held, states.Unpublished, states.InReplay, states.All}
 
 // FindUndelivered returns the deliveries that match f, for actions.Withdraw. They include those
 // that only a later deploy would make: of a dropped type, for a standby or a missing subscriber,
-// and of an event without a subscriber. It returns other dead letters only for [states.InReplay].
+// and of an event without a subscriber. It returns other dead letters only for [states.InReplay]
+// and [states.All]. The latter also returns the deliveries that a replay would repeat.
 //
 // f.State must be one of [UndeliveredStates], and applies to each delivery separately. So
 // [states.Pending] finds an event's pending deliveries even if another subscriber has failed it.
@@ -39,6 +40,20 @@ func FindUndelivered(ctx context.Context, db transaction.DB, f Filter, ids ...in
 		return chooseUndeliveredIn(ctx, db, ids, f.State, f.Subscriber)
 	}
 	return scanInPages(ctx, db, (*states.Roster).ScanUndelivered, f, math.MaxInt, FindPageSize)
+}
+
+// FindDelivered returns the matches of f that subscribers have received, and that a replay would
+// repeat, newest first. It examines [LookAtMost] events beyond skip, and returns those of up to
+// [FindPageSize] events. complete is false if it has stopped early.
+func FindDelivered(ctx context.Context, db transaction.DB, f Filter, skip int) (parts []states.Part, complete bool, err error) {
+	defer errtext.Wrap(&err, "find delivered events")
+	err = WithScan(ctx, db, f, func(r *states.Roster, filter states.Filter) error {
+		collect := func(e states.Event) { parts = append(parts, states.PartsOf(e.ID, e.LackedBy)...) }
+		next, err := r.ScanDelivered(ctx, filter, states.Page{Limit: FindPageSize, Newest: true}, int64(skip+LookAtMost), collect)
+		complete = next == nil
+		return err
+	})
+	return parts, complete, err
 }
 
 // HasUndelivered reports whether [FindUndelivered] would find a delivery among the newest events.
@@ -96,7 +111,7 @@ func chooseUndeliveredIn(ctx context.Context, db transaction.DB, ids []int64, st
 // ErrSeveralSubscribers means that [ChooseUndelivered] needs the name of a subscriber.
 var ErrSeveralSubscribers = errors.New("name one subscriber")
 
-// ChooseUndelivered returns the deliveries of the given events for actions.PassUndelivered. If
+// ChooseUndelivered returns the deliveries of the given events for actions.Pass. If
 // subscriber is empty, it chooses an event's retrying deliveries, or else the only one that is
 // undelivered.
 //

@@ -2,70 +2,93 @@ package inspect
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"slices"
 
-	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
-	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
-// FindWithdrawals returns the withdrawal of each of the given deliveries that is withdrawn.
-func FindWithdrawals(ctx context.Context, db transaction.DB, parts []states.Part) (found map[states.Part]reasons.Withdrawal, err error) {
-	defer errtext.Wrap(&err, "find withdrawals")
-	err = transaction.Read(ctx, db, func(q *eventsdb.Queries) error {
-		found, err = WithdrawalsAmong(ctx, reasons.NewLog(q), parts)
-		return err
-	})
-	return found, err
+// Withdrawals holds the action that has stopped each of some deliveries.
+type Withdrawals map[states.Part]states.Withdrawal
+
+// Parts returns the deliveries, sorted.
+func (w Withdrawals) Parts() []states.Part {
+	return slices.SortedFunc(maps.Keys(w), states.CompareParts)
 }
 
-func WithdrawalsAmong(ctx context.Context, log *reasons.Log, parts []states.Part) (map[states.Part]reasons.Withdrawal, error) {
-	found := make(map[states.Part]reasons.Withdrawal)
+// FindWithdrawals returns those of the given deliveries that are stopped.
+func FindWithdrawals(ctx context.Context, db transaction.DB, parts []states.Part) (found Withdrawals, err error) {
+	defer errtext.Wrap(&err, "find withdrawals")
+	found = make(Withdrawals)
 	for page := range slices.Chunk(parts, FindPageSize) {
-		withdrawals, err := log.Withdrawals(ctx, states.EventIDs(page))
+		err := states.WithRoster(ctx, db, func(r *states.Roster) error {
+			stopped, err := stops.Read(ctx, r.Queries, states.EventIDs(page))
+			if err != nil {
+				return err
+			}
+			named := make(map[int64][]string)
+			for _, part := range page {
+				if len(stopped.Events[part.Event]) > 0 {
+					named[part.Event] = append(named[part.Event], part.Subscriber)
+				}
+			}
+			return r.ForEachState(ctx, slices.Collect(maps.Keys(named)), false, func(s *states.Derived) {
+				for _, name := range named[s.ID] {
+					if w := s.WithdrawalFor(name); w != nil {
+						found[states.Part{Event: s.ID, Subscriber: name}] = *w
+					}
+				}
+			})
+		})
 		if err != nil {
 			return nil, err
-		}
-		for _, part := range page {
-			if w := withdrawals.Of(part.Event, part.Subscriber); w != nil {
-				found[part] = *w
-			}
 		}
 	}
 	return found, nil
 }
 
-// addWithdrawals fills in the Withdrawal of the events and of their deliveries.
-func addWithdrawals(ctx context.Context, r *states.Roster, events []states.Event) error {
-	var dead []int64
-	for _, e := range events {
-		if e.State == states.Dead {
-			dead = append(dead, e.ID)
-		}
+// FindStopped returns the deliveries that an action still stops, and that match f apart from its
+// state, or [ErrNoAction]. They name the subscribers that have them today, after any rename or
+// move.
+func FindStopped(ctx context.Context, db transaction.DB, action uuid.UUID, f Filter) (found Withdrawals, err error) {
+	defer errtext.Wrap(&err, "read action "+action.String())
+	q := transaction.Queries(db)
+	ids, err := q.StoppedBy(ctx, action)
+	if err == nil && len(ids) == 0 {
+		_, err = q.RecordedAction(ctx, action)
 	}
-	withdrawals, err := r.Log.Withdrawals(ctx, dead)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, ErrNoAction
+	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for i := range events {
-		setWithdrawals(&events[i], withdrawals)
-	}
-	return nil
-}
 
-func setWithdrawals(e *states.Event, withdrawals *reasons.Withdrawals) {
-	if e.State == states.Dead && len(e.LackedBy) == 0 {
-		e.Withdrawal = withdrawals.Of(e.ID, "")
-	}
-	for i, l := range e.LackedBy {
-		name := l.Subscriber
-		if l.FromEventRow {
-			name = ""
+	found = make(Withdrawals)
+	for page := range slices.Chunk(ids, FindPageSize) {
+		err := WithScan(ctx, db, f, func(r *states.Roster, filter states.Filter) error {
+			matching, err := r.Among(ctx, filter, page)
+			if err != nil {
+				return err
+			}
+			return r.ForEachState(ctx, matching, false, func(s *states.Derived) {
+				for _, l := range s.Stopped(filter) {
+					if l.Withdrawal.Action == action {
+						found[l.Part(s.ID)] = *l.Withdrawal
+					}
+				}
+			})
+		})
+		if err != nil {
+			return nil, err
 		}
-		if l.State == states.Dead {
-			e.LackedBy[i].Withdrawal = withdrawals.Of(e.ID, name)
-		}
 	}
+	return found, nil
 }

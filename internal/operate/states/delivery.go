@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/operate/pgvalue"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -41,18 +41,17 @@ const (
 	Unpublished State = "unpublished"
 	// All selects events in any state.
 	All State = "all"
-	// InReplay selects the outstanding deliveries that a replay or resend has queued. Their
-	// dead letters count only until the subscriber's next replay or resend.
+	// InReplay selects the outstanding deliveries that a replay or resend has queued, with
+	// their dead letters.
 	InReplay State = "replayed"
-	// InWithdrawal selects the dead letters that an operator has withdrawn.
+	// InWithdrawal selects the dead letters that an operator has withdrawn or passed.
 	InWithdrawal State = "withdrawn"
 )
 
 // States lists the valid values of [Filter].State.
 var States = []State{Unpublished, Pending, Held, Waiting, Retrying, Dead, Published, All, InReplay, InWithdrawal}
 
-// stored returns the state in which the tables have the deliveries that are in s. Only package
-// reasons can tell [InReplay] and [InWithdrawal] from the others.
+// stored returns the wider state by which the indexes find the deliveries that are in s.
 func (s State) stored() State {
 	switch s {
 	case InReplay:
@@ -88,9 +87,11 @@ type Delivery struct {
 	LaterWaiting int64 `json:"later_waiting,omitempty"`
 	// Held is true if the event named by Behind has failed.
 	Held bool `json:"held,omitempty"`
-	// Withdrawal is set if the delivery is a dead letter because an operator has withdrawn it.
-	Withdrawal *reasons.Withdrawal `json:"withdrawal,omitempty"`
+	// Withdrawal is set if the delivery is a dead letter because an operator has stopped it.
+	Withdrawal *Withdrawal `json:"withdrawal,omitempty"`
 
+	// Request is valid if a replay or resend has queued the delivery. Its id can be unknown.
+	Request uuid.NullUUID `json:"-"`
 	// FromEventRow is true if the state comes from the retry columns of events.outbox.
 	FromEventRow bool `json:"-"`
 	// Idle is true if only a later deploy would make a worker attempt the delivery. Only
@@ -170,6 +171,7 @@ func owedDelivery(row eventsdb.OwedOfRow) Delivery {
 		State:       Waiting,
 		RetryCount:  int(row.RetryCount),
 		NextRetryAt: pgvalue.FiniteOrNil(row.NextRetryAt),
+		Request:     row.Request,
 		fromOwedRow: true,
 	}
 	switch {

@@ -23,7 +23,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/outbox/outbox/internal/group/reasons"
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/operate/aggregate"
 	"github.com/outbox/outbox/internal/operate/pgvalue"
@@ -31,7 +31,7 @@ import (
 )
 
 // Event is a row of events.outbox, together with its delivery state. This package leaves
-// AggregateKey, Attempts, AttemptsLeft and Withdrawal to package inspect, also in LackedBy.
+// AggregateKey, Attempts and AttemptsLeft to package inspect, also in LackedBy.
 type Event struct {
 	// ID is the row's primary key. Handlers and receivers also see inspect.Detail.PublicID.
 	ID int64 `json:"id"`
@@ -72,7 +72,7 @@ type Event struct {
 	// the entries that match its filter.
 	LackedBy []Delivery `json:"lacked_by,omitempty"`
 	// Withdrawal is as in [Delivery]. It is set only if LackedBy is empty.
-	Withdrawal *reasons.Withdrawal `json:"withdrawal,omitempty"`
+	Withdrawal *Withdrawal `json:"withdrawal,omitempty"`
 }
 
 // Aggregate returns the name of the event's aggregate, such as "order/17", in the form that
@@ -116,6 +116,8 @@ type Derived struct {
 	// UnmarkedBy names the subscribers that have yet to mark the event, whether or not they want
 	// its type.
 	UnmarkedBy []string
+	// Stops holds what operators have stopped.
+	Stops stops.Event
 	// uniform is true if the row in events.outbox describes the state of all subscribers, so that
 	// Event.LackedBy can stay empty.
 	uniform bool
@@ -145,6 +147,8 @@ type stateInputs struct {
 	marks map[bySubscriber[int64]]bitmap
 	// wanted has an entry for each subscriber and each event type that it subscribes to.
 	wanted map[bySubscriber[string]]bool
+	// stops is keyed by event.
+	stops map[int64]stops.Event
 }
 
 func newStateInputs() *stateInputs {
@@ -201,6 +205,12 @@ func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []events
 	for _, w := range owed {
 		inputs.owed[Part{w.OutboxID, w.Subscriber}] = w
 	}
+
+	stopped, err := stops.ReadWithOperators(ctx, r.Queries, ids)
+	if err != nil {
+		return nil, err
+	}
+	inputs.stops = stopped.Events
 
 	types := make(map[string]bool)
 	blocks := make(map[int64]bool)
@@ -283,6 +293,7 @@ func (r *Roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 		PublishedAt:   pgvalue.FiniteOrNil(row.PublishedAt),
 		RetryCount:    int(row.RetryCount),
 	}}
+	s.Stops = inputs.stops[row.ID]
 	if row.LastError != nil {
 		s.LastError = *row.LastError
 	}
@@ -306,6 +317,10 @@ func (r *Roster) deriveState(row *eventsdb.EventsByIDRow, inputs *stateInputs) *
 		if len(s.Outstanding) == 0 || hasUnlistedFailure {
 			s.Outstanding = slices.Insert(s.Outstanding, 0, fromRow)
 		}
+	}
+
+	for i := range s.Outstanding {
+		s.Outstanding[i].noteWithdrawal(s.Stops)
 	}
 
 	differsFromRow := func(l Delivery) bool {
@@ -354,7 +369,7 @@ func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromR
 	followsOnwardRow := aggregateIsOwed && first.LacksAfter < s.ID
 	// The types of an unregistered subscriber are unknown, so any published event counts.
 	mayWant := wants || !m.Registered && published
-	coveredByReplay := followsOnwardRow && mayWant
+	coveredByReplay := followsOnwardRow && mayWant && !s.Stops.Of(m.Name).Applies()
 
 	l := Delivery{State: Waiting}
 	switch {
@@ -369,6 +384,7 @@ func (s *Derived) addSubscriber(m *Member, publishedAt pgtype.Timestamptz, fromR
 		}
 	case coveredByReplay:
 		l.fromOwedRow = true
+		l.Request.Valid = true
 	default:
 		if wants {
 			s.DoneBy = append(s.DoneBy, m.Name)
@@ -392,12 +408,15 @@ func (s *Derived) eventFor(deliveries []Delivery) Event {
 	e.State = Published
 	e.BlockedBy = 0
 	e.LackedBy = nil
+	e.Withdrawal = nil
 	for _, l := range deliveries {
 		e.State = worseState(e.State, l.Standing())
 		if l.Held && e.BlockedBy == 0 {
 			e.BlockedBy = l.Behind
 		}
-		if !s.uniform {
+		if s.uniform {
+			e.Withdrawal = cmp.Or(e.Withdrawal, l.Withdrawal)
+		} else {
 			e.LackedBy = append(e.LackedBy, l)
 		}
 	}

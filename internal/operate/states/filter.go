@@ -73,6 +73,19 @@ func (f Filter) matchesError(text string) bool {
 	return f.ErrorContains == "" || strings.Contains(strings.ToLower(text), strings.ToLower(f.ErrorContains))
 }
 
+// selects reports whether l meets the conditions of f on its error, its request and its withdrawal.
+func (f Filter) selects(l Delivery) bool {
+	switch {
+	case !f.matchesError(l.LastError):
+		return false
+	case f.State == InReplay:
+		return l.Request.Valid
+	case f.State == InWithdrawal:
+		return l.Withdrawal != nil
+	}
+	return l.Withdrawal == nil || !f.SkipWithdrawn
+}
+
 // apply reports whether s matches the state, subscriber and error text of f. It returns the event
 // with only the matching deliveries. The sources have already checked type, aggregate and age.
 func (f Filter) apply(s *Derived) (e Event, matches bool) {
@@ -98,7 +111,7 @@ func (f Filter) apply(s *Derived) (e Event, matches bool) {
 	}
 	deliveries = slices.DeleteFunc(deliveries, func(l Delivery) bool {
 		stateMatches := state == All || state == Unpublished || l.Standing() == state
-		return !stateMatches || !f.matchesError(l.LastError)
+		return !stateMatches || !f.selects(l)
 	})
 	return s.eventFor(deliveries), len(deliveries) > 0
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -61,16 +62,7 @@ func (r *Roster) scanPageWith(
 }
 
 // Matching is the default [matcher]. It derives the full state of each event.
-func (r *Roster) Matching(ctx context.Context, f Filter, ids []int64) ([]Event, error) {
-	found, err := r.matchingStored(ctx, f, ids)
-	if err != nil {
-		return nil, err
-	}
-	return r.keepByReason(ctx, f, found)
-}
-
-// matchingStored is [Roster.Matching] without the conditions that [Roster.keepByReason] tests.
-func (r *Roster) matchingStored(ctx context.Context, f Filter, ids []int64) (found []Event, err error) {
+func (r *Roster) Matching(ctx context.Context, f Filter, ids []int64) (found []Event, err error) {
 	err = r.ForEachState(ctx, ids, false, func(s *Derived) {
 		if e, matches := f.apply(s); matches {
 			found = append(found, e)
@@ -189,6 +181,7 @@ func (s Span) startsBefore(other Span) bool {
 // Sources returns the sources that together find every event that can match f.
 func (r *Roster) Sources(ctx context.Context, f Filter) ([]Source, error) {
 	replayed := f.State == InReplay
+	f.SkipWithdrawn = f.SkipWithdrawn && f.State != InWithdrawal
 	f.State = f.State.stored()
 	switch {
 	case f.State == Published:
@@ -225,11 +218,14 @@ func (r *Roster) Sources(ctx context.Context, f Filter) ([]Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	sources := []Source{r.owedSource(f), onward}
 	if replayed {
-		return sources, nil
+		f.State = InReplay
+		return []Source{r.owedSource(f), onward}, nil
 	}
-	if f.Subscriber == "" {
+	sources := []Source{r.owedSource(f), onward}
+	if f.Subscriber == "" && f.State == stoppable && r.Mirrored {
+		sources = append(sources, r.RowSource(f, stoppable))
+	} else if f.Subscriber == "" {
 		sources = append(sources, r.RowSource(f, Unpublished))
 	} else if slices.ContainsFunc(members, (*Member).usesEventRow) {
 		retrying, err := r.Queries.RowsInRetry(ctx, Limit)
@@ -310,7 +306,7 @@ func (r *Roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 	for _, row := range rows {
 		failedRows = append(failedRows, row.ID)
 	}
-	found, err := r.matchingStored(ctx, f, failedRows)
+	found, err := r.Matching(ctx, f, failedRows)
 	if err != nil {
 		return nil, err
 	}
@@ -319,11 +315,16 @@ func (r *Roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 	if err != nil {
 		return nil, err
 	}
+	stopped, err := stops.ReadWithOperators(ctx, r.Queries, ids)
+	if err != nil {
+		return nil, err
+	}
 	for _, row := range owed {
 		_, rowFailed := slices.BinarySearch(failedRows, row.OutboxID)
 		l := owedDelivery(row)
+		l.noteWithdrawal(stopped.Events[row.OutboxID])
 		otherSubscriber := f.Subscriber != "" && f.Subscriber != l.Subscriber
-		matches := !otherSubscriber && l.State == f.State.stored() && f.matchesError(l.LastError)
+		matches := !otherSubscriber && l.State == f.State.stored() && f.selects(l)
 		if rowFailed || !matches {
 			continue
 		}
@@ -339,5 +340,5 @@ func (r *Roster) matchingFailures(ctx context.Context, f Filter, ids []int64) ([
 	}
 
 	slices.SortFunc(found, func(a, b Event) int { return cmp.Compare(a.ID, b.ID) })
-	return r.keepByReason(ctx, f, found)
+	return found, nil
 }

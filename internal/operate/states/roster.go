@@ -7,7 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -18,7 +17,6 @@ import (
 // methods of Roster. A roster is valid only within its transaction.
 type Roster struct {
 	Queries *eventsdb.Queries
-	Log     *reasons.Log
 	Members []*Member // sorted by name
 	// Mirrored is true if the retry columns of events.outbox only mirror the owed rows. Otherwise
 	// they hold the failures of the row readers: see db/schema/07_retry_columns.sql.
@@ -73,7 +71,7 @@ func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
 		groupRunning[row.GroupName] = groupRunning[row.GroupName] || row.Served
 	}
 
-	r := &Roster{Queries: q, Log: reasons.NewLog(q)}
+	r := &Roster{Queries: q}
 	for _, row := range rows {
 		groupHasStartedWithout := !row.Served && (row.MissingSince.Valid || groupRunning[row.GroupName])
 		r.Members = append(r.Members, &Member{
@@ -114,7 +112,6 @@ func namesOf(members []*Member) []string {
 func (r *Roster) ForGroup(group string) *Roster {
 	return &Roster{
 		Queries:        r.Queries,
-		Log:            r.Log,
 		Members:        r.MembersWhere(func(m *Member) bool { return m.GroupName == group || m.Name == "" }),
 		Mirrored:       r.Mirrored,
 		hasRowInRetry:  r.hasRowInRetry && group == "",

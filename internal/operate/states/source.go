@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/operate/pgvalue"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
@@ -125,6 +126,8 @@ func (r *Roster) owedSource(f Filter) Source {
 			FirstID:       s.first,
 			UpTo:          s.last,
 			State:         common.State,
+			Unwanted:      roster.Unwanted,
+			SkipStopped:   f.SkipWithdrawn,
 			AggregateType: common.AggregateType,
 			AggregateID:   common.AggregateID,
 			ErrorContains: common.ErrorContains,
@@ -133,6 +136,9 @@ func (r *Roster) owedSource(f Filter) Source {
 			NewerThanUs:   common.NewerThanUs,
 			PageSize:      limit,
 			Subscriber:    pgvalue.TextOrNil(f.Subscriber),
+		}
+		if f.State == InReplay {
+			p.State = string(InReplay)
 		}
 		if s.descending {
 			ids, err = r.Queries.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams(p))

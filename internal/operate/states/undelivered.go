@@ -7,6 +7,7 @@ import (
 
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/group/roster"
+	"github.com/outbox/outbox/internal/group/stops"
 )
 
 // ScanUndelivered is like [Roster.ScanParts], but tests the events with
@@ -15,13 +16,20 @@ func (r *Roster) ScanUndelivered(ctx context.Context, f Filter, p Page, scanLimi
 	return r.scanPageWith(ctx, r.undeliveredSources, r.MatchingUndelivered, f, p, scanLimit, visit)
 }
 
+// stoppable is like [Unpublished], but lets the sources pass over most dead letters.
+const stoppable State = "stoppable"
+
 // undeliveredSources also finds the events that a list counts as published, although they wait for
 // another version.
 func (r *Roster) undeliveredSources(ctx context.Context, f Filter) ([]Source, error) {
 	if f.State == InReplay {
 		return r.Sources(ctx, f)
 	}
-	f.State = Unpublished
+	if f.State == All {
+		f.ErrorContains = ""
+		return []Source{r.RowSource(f, All)}, nil
+	}
+	f.State = stoppable
 	sources, err := r.Sources(ctx, f)
 	if err != nil {
 		return nil, err
@@ -73,6 +81,9 @@ func (r *Roster) MatchingUndelivered(ctx context.Context, f Filter, ids []int64)
 			l.FromEventRow = l.FromEventRow && l.State == Retrying && l.Subscriber != lone
 			e.LackedBy = append(e.LackedBy, l)
 		}
+		if f.State == All && f.ErrorContains == "" {
+			e.LackedBy = append(e.LackedBy, s.unbarred(f.Subscriber, len(e.LackedBy) > 0)...)
+		}
 		if len(e.LackedBy) > 0 {
 			found = append(found, e)
 		}
@@ -80,13 +91,71 @@ func (r *Roster) MatchingUndelivered(ctx context.Context, f Filter, ids []int64)
 	return found, nil
 }
 
+// unbarred returns an entry for each subscriber that is done with the event, and to which a replay
+// would send it. If only is empty, and the event has no other entry, one stands for the rest.
+func (s *Derived) unbarred(only string, hasEntry bool) (list []Delivery) {
+	for _, name := range s.DoneBy {
+		if (only == "" || only == name) && !s.Stops.Of(name).Applies() {
+			list = append(list, Delivery{Subscriber: name, State: Published})
+		}
+	}
+	isBarred := s.Stops[stops.Whole].Applies()
+	for _, stop := range s.Stops {
+		isBarred = isBarred && stop.Applies()
+	}
+	if only == "" && !hasEntry && len(list) == 0 && !isBarred {
+		return []Delivery{{State: Published}}
+	}
+	return list
+}
+
+// CanBeStopped reports whether l, an entry of [Roster.Stoppable], is a delivery that is not
+// stopped. An event that only waits for its published_at has an entry too.
+func (l Delivery) CanBeStopped() bool {
+	return l.Withdrawal == nil && (l.Idle || l.State != Waiting || l.Subscriber != "")
+}
+
+// FailsInRow reports whether a failure of l, one of the deliveries of s, belongs into the event's
+// own row.
+func (r *Roster) FailsInRow(s *Derived, l Delivery) bool {
+	isUnread := !l.fromOwedRow && s.PublishedAt == nil && slices.Contains(s.UnmarkedBy, l.Subscriber)
+	return l.FromEventRow && l.State != Waiting || isUnread && l.Subscriber == r.LoneRowReader()
+}
+
+// ScanDelivered is like [Roster.ScanParts], but finds the deliveries that have succeeded, and that
+// a replay would repeat. It ignores f.State.
+func (r *Roster) ScanDelivered(ctx context.Context, f Filter, p Page, scanLimit int64, visit func(Event)) (next *int64, err error) {
+	f.State = All
+	return r.scanPageWith(ctx, r.undeliveredSources, r.matchingDelivered, f, p, scanLimit, visit)
+}
+
+func (r *Roster) matchingDelivered(ctx context.Context, f Filter, ids []int64) (found []Event, err error) {
+	stopped, err := stops.Read(ctx, r.Queries, ids)
+	if err != nil {
+		return nil, err
+	}
+	receivers, err := roster.Receivers(ctx, r.Queries, ids, stopped)
+	for _, id := range slices.Sorted(maps.Keys(receivers)) {
+		e := Event{ID: id}
+		for _, name := range receivers[id] {
+			if (f.Subscriber == "" || f.Subscriber == name) && !stopped.Events[id].Of(name).Applies() {
+				e.LackedBy = append(e.LackedBy, Delivery{Subscriber: name, State: Published})
+			}
+		}
+		if len(e.LackedBy) > 0 {
+			found = append(found, e)
+		}
+	}
+	return found, err
+}
+
 // isUndeliveredIn reports whether l, one of the event's deliveries, can be stopped and is in state.
 func (s *Derived) isUndeliveredIn(l Delivery, state State) bool {
-	if !l.Idle && (l.State == Dead || l.State == Waiting && l.Subscriber == "") {
+	if !l.CanBeStopped() || l.State == Dead && !l.Idle && state != All {
 		return false
 	}
 	switch state {
-	case Unpublished:
+	case Unpublished, All:
 		return true
 	case Pending:
 		return l.Standing() == Waiting
@@ -112,21 +181,8 @@ func (r *Roster) Stoppable(ctx context.Context, ids []int64) (all []*Derived, er
 		awaitedBy[row.ID] = append(awaitedBy[row.ID], row.Subscriber)
 	}
 
-	var unclaimed []int64
 	for _, s := range all {
 		s.listStoppable(awaitedBy[s.ID])
-		if slices.ContainsFunc(s.LackedBy, Delivery.isUnclaimed) {
-			unclaimed = append(unclaimed, s.ID)
-		}
-	}
-	withdrawals, err := r.Log.Withdrawals(ctx, unclaimed)
-	if err != nil {
-		return nil, err
-	}
-	for _, s := range all {
-		if i := slices.IndexFunc(s.LackedBy, Delivery.isUnclaimed); i >= 0 {
-			s.LackedBy[i].Idle = withdrawals.Of(s.ID, "") == nil
-		}
 	}
 	return all, nil
 }
@@ -142,10 +198,7 @@ func (s *Derived) listStoppable(awaitedBy []string) {
 	hasNoSubscriber := len(s.LackedBy) == 1 && len(s.DoneBy) == 0
 	for i, l := range s.LackedBy {
 		awaitsSubscriber := l.Subscriber == "" && l.State == Waiting && hasNoSubscriber
-		awaitsType := l.State == Dead && l.fromOwedRow && l.LastError == roster.Unwanted
-		s.LackedBy[i].Idle = l.Idle || awaitsSubscriber || awaitsType
+		awaitsType := l.State == Dead && l.fromOwedRow && (l.LastError == roster.Unwanted || l.Subscriber == "")
+		s.LackedBy[i].Idle = l.Idle || awaitsSubscriber || awaitsType && l.Withdrawal == nil
 	}
 }
-
-// isUnclaimed reports whether l is the dead letter of an event that had no subscriber.
-func (l Delivery) isUnclaimed() bool { return l.Subscriber == "" && l.fromOwedRow }

@@ -75,8 +75,8 @@ func TestLook(t *testing.T) {
 		}
 
 		parts := fixture.FindParts(t, db.Pool, inspect.Filter{State: states.Retrying})
-		if n, err := actions.Pass(t.Context(), db.Pool, parts, actions.Order{By: "ana"}); err != nil || n != 1 {
-			t.Fatalf("got %d, error %v", n, err)
+		if n, err := actions.Pass(t.Context(), db.Pool, parts, actions.Order{By: "ana"}); err != nil || n.Parts != 1 {
+			t.Fatalf("got %d, error %v", n.Parts, err)
 		}
 		fixture.WaitUntil(t, "the later event has passed", func() bool { return fixture.EventStates(t, db)[waiting] == states.Published })
 		d, err = inspect.Show(t.Context(), db.Pool, failing)
@@ -112,12 +112,12 @@ func TestLook(t *testing.T) {
 
 		// Pass makes the first event a dead letter, which unblocks the next event of its aggregate.
 		n, err := actions.Pass(t.Context(), db.Pool, []states.Part{{Event: first, Subscriber: "mail"}}, actions.Order{})
-		if err != nil || n != 1 {
-			t.Fatalf("got %d, error %v", n, err)
+		if err != nil || n.Parts != 1 {
+			t.Fatalf("got %d, error %v", n.Parts, err)
 		}
 		fixture.WaitUntil(t, "the second event has failed too", func() bool { return fixture.ReadOverview(t, db).Retrying == 3 })
 		if o := fixture.ReadOverview(t, db); o.Dead != 1 || len(o.Problems) != 2 ||
-			o.Problems[1].Title != "1 dead letter" || o.Problems[1].Event != first {
+			o.Problems[1].Kind != status.ProblemWithdrawn || o.Withdrawn != 1 {
 			t.Errorf("%+v", o.Problems)
 		}
 	})

@@ -82,6 +82,7 @@ const (
 	ProblemAway    ProblemKind = "away"    // a receiver is unavailable, or has asked for a pause
 	ProblemFailing ProblemKind = "failing" // events have failed and are being retried
 	ProblemDead    ProblemKind = "dead"    // events have failed permanently
+	ProblemHold    ProblemKind = "hold"    // a command holds a subscriber
 	ProblemPaused  ProblemKind = "paused"  // an operator has paused a subscriber
 	ProblemSlow    ProblemKind = "slow"    // events lag, although none of them has failed
 

@@ -263,7 +263,8 @@ func (f *facts) otherFailuresProblem(classes []*failureClass) Problem {
 	return p
 }
 
-// pausedProblems returns a problem for each subscriber that an operator has paused.
+// pausedProblems returns a problem for each subscriber that an operator has paused, or that a
+// command holds.
 func (f *facts) pausedProblems() (problems []Problem) {
 	for _, s := range f.Subscribers {
 		if s.PausedAt != nil {
@@ -273,6 +274,10 @@ func (f *facts) pausedProblems() (problems []Problem) {
 					". A resume ends both."
 			}
 			problems = append(problems, f.subscriberProblem(&s, ProblemPaused, "is paused", text))
+		}
+		if s.HeldUntil != nil {
+			text := "Its events wait until the command ends. If that was killed, the hold expires at " + words.Clock(*s.HeldUntil, f.At) + "."
+			problems = append(problems, f.subscriberProblem(&s, ProblemHold, "is held by a command", text))
 		}
 	}
 	return problems

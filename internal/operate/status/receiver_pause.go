@@ -73,7 +73,7 @@ func ReceiverPausesOfAction(ctx context.Context, db transaction.DB, action uuid.
 	if err != nil || len(pauses) == 0 {
 		return nil, err
 	}
-	parts, err := inspect.PartsOfAction(ctx, db, action)
+	parts, err := inspect.SubscribersOfAction(ctx, db, action)
 	return pausesFor(parts, pauses), err
 }
 

@@ -19,6 +19,9 @@ type SubscriberStatus struct {
 	Name string
 	// PausedAt is when the subscriber was paused, or nil if it is not paused.
 	PausedAt *time.Time
+	// HeldUntil is set while a command, such as a replay, holds the subscriber. The hold expires
+	// then, unless the command is still running.
+	HeldUntil *time.Time
 	// AwaySince is when the subscriber's circuit breaker opened, or when its receiver began to
 	// refuse every call. It is nil if the receiver is available.
 	AwaySince *time.Time
@@ -107,6 +110,7 @@ func (o *Overview) subscriberStatus(m *states.Member, g *Group, f *facts, types 
 		Name:        m.Name,
 		Group:       g.Name,
 		PausedAt:    pgvalue.FiniteOrNil(m.PausedAt),
+		HeldUntil:   pgvalue.FiniteOrNil(m.HeldUntil),
 		Missing:     m.Missing,
 		Took95:      o.Rates.Took95[m.Name],
 		Failing:     t.Retrying,
@@ -191,7 +195,7 @@ func (s *SubscriberStatus) DeadNumber() states.Number { return s.dead }
 
 // isActive reports whether the subscriber should be handling its events now.
 func (s *SubscriberStatus) isActive() bool {
-	return !s.down && !s.Missing && s.PausedAt == nil && s.AwaySince == nil && s.Started == nil
+	return !s.down && !s.Missing && !s.isSuspended() && s.Started == nil
 }
 
 // State returns a short description of the subscriber's health, such as "ok" or "behind", and its
@@ -204,6 +208,8 @@ func (s *SubscriberStatus) State(now time.Time) (string, Verdict) {
 		return "missing", Warn
 	case s.PausedAt != nil:
 		return "paused since " + words.Clock(*s.PausedAt, now), Warn
+	case s.HeldUntil != nil:
+		return "held by a command", Warn
 	case s.down && !s.betweenRuns:
 		return "no worker", Bad
 	case s.Started != nil:
@@ -277,4 +283,6 @@ type lateEvent struct {
 const slowAfter = time.Minute
 
 // isSuspended reports whether a pause or an open circuit breaker holds up all events of s.
-func (s *SubscriberStatus) isSuspended() bool { return s.PausedAt != nil || s.AwaySince != nil }
+func (s *SubscriberStatus) isSuspended() bool {
+	return s.PausedAt != nil || s.HeldUntil != nil || s.AwaySince != nil
+}

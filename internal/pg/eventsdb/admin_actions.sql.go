@@ -14,43 +14,37 @@ import (
 
 const ActionProgress = `-- name: ActionProgress :one
 WITH
-registered AS MATERIALIZED (
+history AS MATERIALIZED (
     SELECT
-        COALESCE(array_agg(s.name), '{}') AS names,
-        COALESCE(array_agg(s.name) FILTER (WHERE s.group_name <> ''), '{}') AS named
-    FROM events.outbox_subscriber s
+        h.subscriber, h.forgotten_at, array_agg(DISTINCT h.name) AS names,
+        max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}') AS retired,
+        range_agg(r.ids) AS taken
+    FROM events.outbox_subscription h
+    LEFT JOIN LATERAL unnest(h.owed) AS r (ids)
+        ON h.published_from = 'infinity' AND h.recorded_at > $1::timestamptz
+    WHERE (h.forgotten_at < $1::timestamptz) IS NOT TRUE
+    GROUP BY h.subscriber, h.forgotten_at
 ),
 changed AS MATERIALIZED (
     SELECT
-        u.id, u.done_at, o.id IS NULL AS gone, o.event_type, o.published_at,
-        o.next_retry_at = 'infinity' AS dead_row,
-        h.holders || u.subscriber AS names,
-        COALESCE(
-            CASE WHEN cardinality(h.holders) > 1 THEN (
-                SELECT min(x.subscriber)
-                FROM events.outbox_owed x
-                WHERE x.outbox_id = u.id
-                    AND x.subscriber || '' = ANY (h.holders)
-            ) END,
-            h.holders[1],
-            u.subscriber
-        ) AS subscriber
+        u.id, u.subscriber, u.done_at, o.id IS NULL AS gone, o.published_at, o.next_retry_at,
+        holders.names || u.subscriber AS names, holders.forgotten,
+        o.event_type LIKE ANY (holders.patterns) AS wanted
     FROM (
         SELECT a.done_at, unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber
         FROM events.outbox_action a
-        WHERE a.id = $1
+        WHERE a.id = $2 AND a.verb <> 'restore'
     ) u
     LEFT JOIN events.outbox o ON o.id = u.id
-    LEFT JOIN (
-        SELECT k.name, k.event_type, array_agg(k.holder) AS holders
-        FROM (
-            SELECT
-                unnest($2::text[]) AS name,
-                unnest($3::text[]) AS event_type,
-                unnest($4::text[]) AS holder
-        ) k
-        GROUP BY k.name, k.event_type
-    ) h ON h.name = u.subscriber AND h.event_type = o.event_type
+    CROSS JOIN LATERAL (
+        SELECT
+            array_agg(h.subscriber) AS names, max(s.patterns) AS patterns,
+            bool_and(h.forgotten_at IS NOT NULL AND h.retired IS NOT TRUE) AS forgotten
+        FROM history h
+        LEFT JOIN events.outbox_subscriber s ON s.name = h.subscriber
+        WHERE u.subscriber = ANY (h.names) OR u.id <@ h.taken
+            OR u.subscriber = '' AND s.group_name = ''
+    ) holders
 ),
 later AS MATERIALIZED (
     SELECT
@@ -62,15 +56,11 @@ later AS MATERIALIZED (
         SELECT b.verb, b.done_at, unnest(b.outbox_ids) AS id, unnest(b.subscribers) AS subscriber
         FROM events.outbox_action b
         WHERE b.verb IN ('pass', 'discard', 'end', 'resend')
-            AND b.id <> $1
-            AND b.done_at > $5::timestamptz
+            AND b.id <> $2
+            AND b.done_at > $1::timestamptz
     ) l
     JOIN changed c ON c.id = l.id AND c.done_at < l.done_at
-    CROSS JOIN registered r
-    WHERE l.subscriber = ANY (c.names)
-        OR '' IN (l.subscriber, c.subscriber)
-            AND l.subscriber <> ALL (r.named) AND c.subscriber <> ALL (r.named)
-        OR l.subscriber <> '' AND l.subscriber <> ALL (r.names)
+    WHERE l.subscriber = ANY (c.names) OR c.subscriber <> '' AND c.wanted IS NOT TRUE
     GROUP BY c.id, c.subscriber
 ),
 states AS (
@@ -78,54 +68,30 @@ states AS (
         c.id,
         CASE
             WHEN c.gone THEN 'gone'
-            WHEN l.removed THEN 'stopped'
-            WHEN w.outbox_id IS NULL AND c.subscriber <> ''
-            THEN CASE WHEN c.subscriber = ANY (r.names) THEN 'published' ELSE 'stopped' END
-            WHEN w.outbox_id IS NULL
-                AND c.published_at IS NOT NULL
-                AND NOT EXISTS (
-                    SELECT FROM events.outbox_owed x
-                    WHERE x.outbox_id = c.id
-                        AND x.subscriber <> ALL (r.named)
-                )
-                -- Otherwise it is only kept for a missing subscriber that has not handled it.
-                AND (
-                    SELECT bool_or(s.missing_since IS NULL) OR bool_and(
-                        s.missing_since IS NULL
-                        OR c.published_at < s.since
-                        OR EXISTS (SELECT FROM events.outbox_bit(s.name, c.id))
-                    )
-                    FROM events.outbox_subscriber s
-                    WHERE s.group_name = ''
-                        AND c.event_type LIKE ANY (s.patterns)
-                ) IS NOT FALSE
+            WHEN l.removed OR c.forgotten THEN 'stopped'
+            WHEN w.dead IS NULL AND (c.subscriber <> '' OR c.published_at IS NOT NULL)
             THEN 'published'
+            WHEN l.passed AND COALESCE(w.dead, c.next_retry_at = 'infinity') THEN 'stopped'
             WHEN EXISTS (
                 SELECT FROM events.outbox_attempt t
                 WHERE t.outbox_id = c.id
                     AND t.ended_at >= c.done_at
-                    AND (
-                        t.subscriber = c.subscriber
-                        OR c.subscriber = '' AND t.subscriber <> ALL (r.named)
-                    )
+                    AND t.subscriber = ANY (c.names || w.names)
             )
             THEN 'failed'
-            WHEN l.passed AND COALESCE(w.next_retry_at = 'infinity', c.dead_row) THEN 'stopped'
-            -- The unnamed group's dead letters can also be owed rows of its subscribers.
-            WHEN l.passed AND c.subscriber = '' AND c.published_at IS NOT NULL
-                AND (
-                    SELECT bool_and(x.next_retry_at IS NOT DISTINCT FROM 'infinity')
-                    FROM events.outbox_owed x
-                    WHERE x.outbox_id = c.id
-                        AND x.subscriber <> ALL (r.named)
-                )
-            THEN 'stopped'
             ELSE 'left'
         END AS state
     FROM changed c
-    CROSS JOIN registered r
     LEFT JOIN later l ON l.id = c.id AND l.subscriber = c.subscriber
-    LEFT JOIN events.outbox_owed w ON w.outbox_id = c.id AND w.subscriber = c.subscriber
+    CROSS JOIN LATERAL (
+        SELECT bool_and(x.next_retry_at = 'infinity') AS dead, array_agg(x.subscriber) AS names
+        FROM events.outbox_owed x
+        WHERE x.outbox_id = c.id
+            AND (
+                x.subscriber || '' = ANY (c.names) OR x.request = $2
+                OR x.request IS NOT NULL AND c.wanted IS NOT TRUE
+            )
+    ) w
 )
 SELECT
     count(*) AS events,
@@ -140,11 +106,8 @@ FROM states p
 `
 
 type ActionProgressParams struct {
-	ID         uuid.UUID
-	Names      []string
-	EventTypes []string
-	Holders    []string
-	BeganAt    pgtype.Timestamptz
+	BeganAt pgtype.Timestamptz
+	ID      uuid.UUID
 }
 
 type ActionProgressRow struct {
@@ -156,7 +119,7 @@ type ActionProgressRow struct {
 	FailedIds []int64
 }
 
-// Counts the deliveries of a recorded action by their current state. The rest are still in
+// Counts the deliveries of a retry or resend by their current state. The rest are still in
 // progress. failed_ids has up to five examples.
 //
 //	published  No owed row is left, and no operator has removed it.
@@ -165,25 +128,14 @@ type ActionProgressRow struct {
 //	stopped    An operator has passed, discarded or ended it, or has removed its subscriber. What
 //	           follows a later resend belongs to that resend.
 //
-// A delivery with an empty subscriber belongs to the unnamed group, so named groups are ignored for
-// it. The parallel arrays say which subscribers (`holders`) can now have the deliveries of a
-// recorded name and event type. The one with an owed row counts, or else the first. The query scans
-// the log for later actions.
-// rule:pending
-// Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey,
-// outbox_mark_pkey.
-// registered: the subscribers' names.
-// changed: the action's deliveries, under today's subscribers.
-// later: the later actions on those deliveries. They may use a name that no longer exists.
+// A delivery with an empty subscriber is a row failure. The query scans the log for later actions.
+// Indexes: outbox_action_pkey, outbox_pkey, outbox_owed_pkey, outbox_attempt_pkey.
+// history: the names of the subscribers, and the first deliveries that moves have given them since.
+// changed: the action's deliveries, with the subscribers that can have them today.
+// later: the later actions on those deliveries. After a move, they use the taker's name.
 // states: the state of each delivery.
 func (q *Queries) ActionProgress(ctx context.Context, arg ActionProgressParams) (ActionProgressRow, error) {
-	row := q.db.QueryRow(ctx, ActionProgress,
-		arg.ID,
-		arg.Names,
-		arg.EventTypes,
-		arg.Holders,
-		arg.BeganAt,
-	)
+	row := q.db.QueryRow(ctx, ActionProgress, arg.BeganAt, arg.ID)
 	var i ActionProgressRow
 	err := row.Scan(
 		&i.Events,
@@ -194,41 +146,6 @@ func (q *Queries) ActionProgress(ctx context.Context, arg ActionProgressParams) 
 		&i.FailedIds,
 	)
 	return i, err
-}
-
-const BatchesOfAction = `-- name: BatchesOfAction :many
-SELECT a.done_at, a.outbox_ids, a.subscribers
-FROM events.outbox_action a
-WHERE a.id = $1
-ORDER BY a.done_at
-`
-
-type BatchesOfActionRow struct {
-	DoneAt      pgtype.Timestamptz
-	OutboxIds   []int64
-	Subscribers []string
-}
-
-// Returns the deliveries that an action has changed, in one row for each of its transactions.
-// Index: outbox_action_pkey.
-func (q *Queries) BatchesOfAction(ctx context.Context, id uuid.UUID) ([]BatchesOfActionRow, error) {
-	rows, err := q.db.Query(ctx, BatchesOfAction, id)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []BatchesOfActionRow{}
-	for rows.Next() {
-		var i BatchesOfActionRow
-		if err := rows.Scan(&i.DoneAt, &i.OutboxIds, &i.Subscribers); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
 }
 
 const CountUnserved = `-- name: CountUnserved :one
@@ -882,31 +799,35 @@ func (q *Queries) RedriveOwed(ctx context.Context, arg RedriveOwedParams) ([]Red
 const ResendBatch = `-- name: ResendBatch :many
 WITH
 sent AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT o.id, s.name, o.aggregate_type, o.aggregate_id, false
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, request
+    )
+    SELECT
+        o.id, delivery.subscriber, o.aggregate_type, o.aggregate_id, false,
+        $1::uuid
     FROM (
         SELECT
-            unnest((SELECT $1::bigint[])) AS id,
-            unnest((SELECT $2::text[])) AS subscriber
+            unnest((SELECT $2::bigint[])) AS id,
+            unnest((SELECT $3::text[])) AS subscriber
     ) delivery
     JOIN events.outbox o ON o.id = delivery.id
-    JOIN events.outbox_subscriber s ON s.name = delivery.subscriber
-    ORDER BY o.id, s.name
-    FOR KEY SHARE OF o
+    ORDER BY 1, 2
     ON CONFLICT DO NOTHING
-    RETURNING outbox_id, subscriber
+    RETURNING outbox_id, subscriber, request
 ),
 receipts AS (
     DELETE FROM events.outbox_receipt r
     USING sent
     WHERE r.outbox_id = sent.outbox_id
         AND r.subscriber = sent.subscriber
+        AND sent.request IS NOT NULL
 )
 SELECT sent.outbox_id, sent.subscriber
 FROM sent
 `
 
 type ResendBatchParams struct {
+	Request     uuid.NullUUID
 	Ids         []int64
 	Subscribers []string
 }
@@ -916,13 +837,13 @@ type ResendBatchRow struct {
 	Subscriber string
 }
 
-// Adds an owed row for each given delivery, and returns the new rows. FOR KEY SHARE waits for a
-// concurrent archive run, so that a deleted event is skipped instead of violating the foreign key.
+// Adds an owed row for each given delivery, and returns the new rows. `request` is NULL for first
+// deliveries. Run LockEvents first.
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_receipt_pkey.
 // sent: the new owed rows.
-// receipts: deletes leftover receipts, which would make a transactional handler skip the event.
+// receipts: deletes leftover receipts, which would make a transactional handler skip a request.
 func (q *Queries) ResendBatch(ctx context.Context, arg ResendBatchParams) ([]ResendBatchRow, error) {
-	rows, err := q.db.Query(ctx, ResendBatch, arg.Ids, arg.Subscribers)
+	rows, err := q.db.Query(ctx, ResendBatch, arg.Request, arg.Ids, arg.Subscribers)
 	if err != nil {
 		return nil, err
 	}
@@ -979,6 +900,34 @@ func (q *Queries) RowFailuresAmong(ctx context.Context, ids []int64) ([]RowFailu
 	return items, nil
 }
 
+const SubscribersOfAction = `-- name: SubscribersOfAction :many
+SELECT DISTINCT unnest(a.subscribers)::text AS subscriber
+FROM events.outbox_action a
+WHERE a.id = $1
+`
+
+// Returns the subscribers that an action has named.
+// Index: outbox_action_pkey.
+func (q *Queries) SubscribersOfAction(ctx context.Context, id uuid.UUID) ([]string, error) {
+	rows, err := q.db.Query(ctx, SubscribersOfAction, id)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []string{}
+	for rows.Next() {
+		var subscriber string
+		if err := rows.Scan(&subscriber); err != nil {
+			return nil, err
+		}
+		items = append(items, subscriber)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const TuneOperation = `-- name: TuneOperation :exec
 SELECT
     set_config('lock_timeout', $1::bigint::text, true),
@@ -990,41 +939,4 @@ SELECT
 func (q *Queries) TuneOperation(ctx context.Context, lockTimeoutMs int64) error {
 	_, err := q.db.Exec(ctx, TuneOperation, lockTimeoutMs)
 	return err
-}
-
-const TypesOfAction = `-- name: TypesOfAction :many
-SELECT DISTINCT u.subscriber::text AS subscriber, o.event_type
-FROM (
-    SELECT unnest(a.outbox_ids) AS id, unnest(a.subscribers) AS subscriber
-    FROM events.outbox_action a
-    WHERE a.id = $1
-) u
-JOIN events.outbox o ON o.id = u.id
-`
-
-type TypesOfActionRow struct {
-	Subscriber string
-	EventType  string
-}
-
-// Returns the distinct pairs of a subscriber and an event type among an action's deliveries.
-// Indexes: outbox_action_pkey, outbox_pkey.
-func (q *Queries) TypesOfAction(ctx context.Context, id uuid.UUID) ([]TypesOfActionRow, error) {
-	rows, err := q.db.Query(ctx, TypesOfAction, id)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []TypesOfActionRow{}
-	for rows.Next() {
-		var i TypesOfActionRow
-		if err := rows.Scan(&i.Subscriber, &i.EventType); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
 }

@@ -299,7 +299,12 @@ behind AS (
         e.id,
         bit_or(b.mask) AS mask,
         bit_or(b.mask) FILTER (WHERE b.failed AND $16::boolean) AS failure,
-        bit_or(b.mask) FILTER (WHERE b.lacks_after < e.id) AS onward,
+        bit_or(b.mask & ~COALESCE((
+            SELECT bit_or(m.mask)
+            FROM members m
+            WHERE EXISTS (SELECT FROM events.outbox_stopped t WHERE t.outbox_id = e.id OFFSET 0)
+                AND EXISTS (SELECT FROM events.outbox_stop(m.name, e.id))
+        ), $17::text::varbit)) FILTER (WHERE b.lacks_after < e.id) AS onward,
         bit_or(b.row_holds) AS row_holds
     FROM blockers b, unnest(b.ids) AS e (id)
     WHERE b.id < e.id

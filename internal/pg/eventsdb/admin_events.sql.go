@@ -326,6 +326,7 @@ FROM (
         SELECT
             s.id,
             ($3::text <> 'published' OR s.published_at IS NOT NULL)
+                AND ($3::text <> 'stoppable' OR s.next_retry_at IS NULL)
                 AND (
                     $4::text IS NULL
                     OR s.event_type = $4::text
@@ -423,6 +424,7 @@ FROM (
         SELECT
             s.id,
             ($3::text <> 'published' OR s.published_at IS NOT NULL)
+                AND ($3::text <> 'stoppable' OR s.next_retry_at IS NULL)
                 AND (
                     $4::text IS NULL
                     OR s.event_type = $4::text
@@ -489,8 +491,8 @@ type LookOldestRow struct {
 // scanned (looked), the last id scanned, and the ids that match the filter. Filters without an
 // index are computed as a column, so that LIMIT bounds the work even if nothing matches.
 //
-// `state` refers to the event's own row: 'all', 'published', 'unpublished' or 'dead'. Run
-// TuneLookups first.
+// `state` refers to the event's own row: 'all', 'published', 'unpublished' or 'dead', or
+// 'stoppable' for an unpublished one without a failure. Run TuneLookups first.
 // Index, depending on the filter: outbox_dead_idx, outbox_unpublished_idx, outbox_aggregate_idx or
 // outbox_pkey.
 func (q *Queries) LookOldest(ctx context.Context, arg LookOldestParams) (LookOldestRow, error) {
@@ -549,23 +551,32 @@ CROSS JOIN LATERAL (
                 AND w.next_retry_at < 'infinity'
                 AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
             OR $3::text = 'dead' AND w.next_retry_at = 'infinity'
+            OR $3::text = 'replayed' AND w.request IS NOT NULL
+            OR $3::text = 'stoppable' AND (
+                w.next_retry_at < 'infinity' OR w.subscriber = ''
+                OR w.last_error = $4::text
+            )
         )
         AND (
-            $4::text IS NULL
-            OR w.aggregate_type = $4::text
-        )
-        AND (
-            $5::uuid IS NULL
-            OR w.aggregate_id = $5::uuid
+            NOT $5::boolean OR w.next_retry_at < 'infinity'
+            OR NOT EXISTS (SELECT FROM events.outbox_stop(w.subscriber, w.outbox_id))
         )
         AND (
             $6::text IS NULL
-            OR strpos(lower(w.last_error), lower($6::text)) > 0
+            OR w.aggregate_type = $6::text
         )
         AND (
-            $7::text IS NULL
-                AND $8::bigint IS NULL
-                AND $9::bigint IS NULL
+            $7::uuid IS NULL
+            OR w.aggregate_id = $7::uuid
+        )
+        AND (
+            $8::text IS NULL
+            OR strpos(lower(w.last_error), lower($8::text)) > 0
+        )
+        AND (
+            $9::text IS NULL
+                AND $10::bigint IS NULL
+                AND $11::bigint IS NULL
             OR EXISTS (
                 SELECT FROM (
                     SELECT e.event_type, e.occurred_at
@@ -575,33 +586,35 @@ CROSS JOIN LATERAL (
                 ) o
                 WHERE
                     (
-                        $7::text IS NULL
-                        OR o.event_type = $7::text
+                        $9::text IS NULL
+                        OR o.event_type = $9::text
                     )
                     AND (
-                        $8::bigint IS NULL
+                        $10::bigint IS NULL
                         OR o.occurred_at
-                            < now() - $8::bigint * interval '1 microsecond'
+                            < now() - $10::bigint * interval '1 microsecond'
                     )
                     AND (
-                        $9::bigint IS NULL
+                        $11::bigint IS NULL
                         OR o.occurred_at
-                            >= now() - $9::bigint * interval '1 microsecond'
+                            >= now() - $11::bigint * interval '1 microsecond'
                     )
                 OFFSET 0
             )
         )
     ORDER BY w.outbox_id DESC
-    LIMIT $10::bigint
+    LIMIT $12::bigint
 ) m
-WHERE $11::text IS NULL
-    OR s.subscriber = $11::text
+WHERE $13::text IS NULL
+    OR s.subscriber = $13::text
 `
 
 type MatchOwedNewestParams struct {
 	FirstID       int64
 	UpTo          int64
 	State         string
+	Unwanted      string
+	SkipStopped   bool
 	AggregateType *string
 	AggregateID   uuid.NullUUID
 	ErrorContains *string
@@ -619,6 +632,8 @@ func (q *Queries) MatchOwedNewest(ctx context.Context, arg MatchOwedNewestParams
 		arg.FirstID,
 		arg.UpTo,
 		arg.State,
+		arg.Unwanted,
+		arg.SkipStopped,
 		arg.AggregateType,
 		arg.AggregateID,
 		arg.ErrorContains,
@@ -684,23 +699,32 @@ CROSS JOIN LATERAL (
                 AND w.next_retry_at < 'infinity'
                 AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
             OR $3::text = 'dead' AND w.next_retry_at = 'infinity'
+            OR $3::text = 'replayed' AND w.request IS NOT NULL
+            OR $3::text = 'stoppable' AND (
+                w.next_retry_at < 'infinity' OR w.subscriber = ''
+                OR w.last_error = $4::text
+            )
         )
         AND (
-            $4::text IS NULL
-            OR w.aggregate_type = $4::text
-        )
-        AND (
-            $5::uuid IS NULL
-            OR w.aggregate_id = $5::uuid
+            NOT $5::boolean OR w.next_retry_at < 'infinity'
+            OR NOT EXISTS (SELECT FROM events.outbox_stop(w.subscriber, w.outbox_id))
         )
         AND (
             $6::text IS NULL
-            OR strpos(lower(w.last_error), lower($6::text)) > 0
+            OR w.aggregate_type = $6::text
         )
         AND (
-            $7::text IS NULL
-                AND $8::bigint IS NULL
-                AND $9::bigint IS NULL
+            $7::uuid IS NULL
+            OR w.aggregate_id = $7::uuid
+        )
+        AND (
+            $8::text IS NULL
+            OR strpos(lower(w.last_error), lower($8::text)) > 0
+        )
+        AND (
+            $9::text IS NULL
+                AND $10::bigint IS NULL
+                AND $11::bigint IS NULL
             OR EXISTS (
                 SELECT FROM (
                     SELECT e.event_type, e.occurred_at
@@ -710,33 +734,35 @@ CROSS JOIN LATERAL (
                 ) o
                 WHERE
                     (
-                        $7::text IS NULL
-                        OR o.event_type = $7::text
+                        $9::text IS NULL
+                        OR o.event_type = $9::text
                     )
                     AND (
-                        $8::bigint IS NULL
+                        $10::bigint IS NULL
                         OR o.occurred_at
-                            < now() - $8::bigint * interval '1 microsecond'
+                            < now() - $10::bigint * interval '1 microsecond'
                     )
                     AND (
-                        $9::bigint IS NULL
+                        $11::bigint IS NULL
                         OR o.occurred_at
-                            >= now() - $9::bigint * interval '1 microsecond'
+                            >= now() - $11::bigint * interval '1 microsecond'
                     )
                 OFFSET 0
             )
         )
     ORDER BY w.outbox_id
-    LIMIT $10::bigint
+    LIMIT $12::bigint
 ) m
-WHERE $11::text IS NULL
-    OR s.subscriber = $11::text
+WHERE $13::text IS NULL
+    OR s.subscriber = $13::text
 `
 
 type MatchOwedOldestParams struct {
 	FirstID       int64
 	UpTo          int64
 	State         string
+	Unwanted      string
+	SkipStopped   bool
 	AggregateType *string
 	AggregateID   uuid.NullUUID
 	ErrorContains *string
@@ -749,6 +775,7 @@ type MatchOwedOldestParams struct {
 
 // Returns the event ids of the oldest owed rows that match a filter, up to page_size for each
 // subscriber. The state 'waiting' selects rows that have not failed, such as those of a replay.
+// 'stoppable' leaves out the dead letters that no deploy would revive.
 // Indexes: outbox_owed_due_idx for names and dead letters, outbox_owed_pkey, and outbox_pkey for a
 // filter by type or age.
 // names: the distinct subscribers with owed rows, found with one index lookup each.
@@ -757,6 +784,8 @@ func (q *Queries) MatchOwedOldest(ctx context.Context, arg MatchOwedOldestParams
 		arg.FirstID,
 		arg.UpTo,
 		arg.State,
+		arg.Unwanted,
+		arg.SkipStopped,
 		arg.AggregateType,
 		arg.AggregateID,
 		arg.ErrorContains,
@@ -841,7 +870,7 @@ func (q *Queries) Neighbours(ctx context.Context, arg NeighboursParams) ([]int64
 }
 
 const OwedOf = `-- name: OwedOf :many
-SELECT w.outbox_id, w.subscriber, w.retry_count, w.last_error, w.next_retry_at
+SELECT w.outbox_id, w.subscriber, w.retry_count, w.last_error, w.next_retry_at, w.request
 FROM events.outbox_owed w
 WHERE w.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
     AND w.subscriber || '' = ANY ($2::text[])
@@ -859,6 +888,7 @@ type OwedOfRow struct {
 	RetryCount  int32
 	LastError   *string
 	NextRetryAt pgtype.Timestamptz
+	Request     uuid.NullUUID
 }
 
 // Returns the owed rows of the given events and subscribers. A subscriber without an owed row may
@@ -880,6 +910,7 @@ func (q *Queries) OwedOf(ctx context.Context, arg OwedOfParams) ([]OwedOfRow, er
 			&i.RetryCount,
 			&i.LastError,
 			&i.NextRetryAt,
+			&i.Request,
 		); err != nil {
 			return nil, err
 		}

@@ -357,14 +357,15 @@ func (q *Queries) Minutes(ctx context.Context, since pgtype.Timestamptz) ([]Outb
 }
 
 const RecordAction = `-- name: RecordAction :exec
-INSERT INTO events.outbox_action (id, verb, operator, about, outbox_ids, subscribers)
+INSERT INTO events.outbox_action (id, verb, operator, about, outbox_ids, subscribers, stored)
 VALUES (
     $1,
     $2,
     COALESCE(NULLIF($3::text, ''), session_user),
     $4,
     $5,
-    $6
+    $6,
+    true
 )
 `
 

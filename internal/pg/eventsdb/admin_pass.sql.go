@@ -16,7 +16,7 @@ WHERE s.name = ANY ($1::text[])
     OR s.since = 'infinity' AND '' = ANY ($1::text[])
 `
 
-// Like AnnounceErasure, but only the given subscribers drop their queued events. An empty name
+// Like AnnounceErasure, but only the given subscribers read their events again. An empty name
 // stands for the row readers.
 func (q *Queries) AnnouncePass(ctx context.Context, subscribers []string) error {
 	_, err := q.db.Exec(ctx, AnnouncePass, subscribers)
@@ -52,6 +52,7 @@ FROM (
         unnest((SELECT $1::bigint[])) AS id,
         unnest((SELECT $2::text[])) AS subscriber
 ) delivery
+JOIN events.outbox_subscriber s ON s.name = delivery.subscriber
 ORDER BY 1, 2
 ON CONFLICT (subscriber, block) DO UPDATE
 SET bits = m.bits
@@ -64,6 +65,7 @@ type LockFlagsParams struct {
 }
 
 // Locks the rows that hold the bits of the given deliveries, and creates those that are missing.
+// No worker can then record an outcome for them.
 // Index: outbox_mark_pkey.
 func (q *Queries) LockFlags(ctx context.Context, arg LockFlagsParams) error {
 	_, err := q.db.Exec(ctx, LockFlags, arg.Ids, arg.Subscribers)
@@ -126,331 +128,38 @@ func (q *Queries) LockOnward(ctx context.Context, arg LockOnwardParams) (bool, e
 	return complete, err
 }
 
-const PassEvents = `-- name: PassEvents :many
-WITH
-passed AS (
-    UPDATE events.outbox o
-    SET next_retry_at = 'infinity',
-        retry_count = GREATEST(o.retry_count, 10)
-    WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
-        AND COALESCE(o.published_at, 'infinity') = 'infinity'
-        AND o.next_retry_at < 'infinity'
-        -- rule:mirror
-        AND (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
-    RETURNING o.id, o.aggregate_type, o.aggregate_id
-),
-next AS (
-    UPDATE events.outbox o
-    SET next_retry_at = now()
-    FROM (
-        SELECT DISTINCT n.id
-        FROM passed p
-        CROSS JOIN LATERAL (
-            SELECT l.id, l.next_retry_at
-            FROM events.outbox l
-            WHERE l.aggregate_type = ANY (ARRAY[p.aggregate_type])
-                AND l.aggregate_id = p.aggregate_id
-                AND l.id > p.id
-                AND l.published_at IS NULL
-                AND l.next_retry_at IS DISTINCT FROM 'infinity'
-            ORDER BY l.aggregate_type, l.id
-            LIMIT 1
-        ) n
-        WHERE n.next_retry_at IS NULL
-            AND NOT EXISTS (SELECT FROM passed q WHERE q.id = n.id)
-    ) n
-    WHERE o.id = n.id
-        AND o.published_at IS NULL
-        AND o.next_retry_at IS NULL
-)
-SELECT p.id
-FROM passed p
-`
-
-// Gives up on row failures that are in retry, so that later events of their aggregates can proceed.
-// It returns the ids of the events that it gave up on.
-// Indexes: outbox_pkey, outbox_aggregate_idx.
-// passed: turns the retries into dead letters.
-// next: makes the next event of each aggregate due, although it never failed. The worker finds it
-// among the due retries, and resumes the aggregate at once.
-func (q *Queries) PassEvents(ctx context.Context, ids []int64) ([]int64, error) {
-	rows, err := q.db.Query(ctx, PassEvents, ids)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		items = append(items, id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const PassOwed = `-- name: PassOwed :many
-WITH
-chosen AS MATERIALIZED (
-    SELECT w.outbox_id, w.subscriber, w.aggregate_type, w.aggregate_id, w.onward
-    FROM events.outbox_owed w
-    WHERE w.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
-        AND w.next_retry_at <> 'infinity'
-        AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-        AND (w.outbox_id, w.subscriber) IN (
-            SELECT
-                unnest((SELECT $1::bigint[])),
-                unnest((SELECT $2::text[]))
-        ) IS TRUE
-),
-passed AS (
-    UPDATE events.outbox_owed w
-    SET next_retry_at = 'infinity',
-        retry_count = GREATEST(w.retry_count, 10),
-        onward = false
-    WHERE w.outbox_id = ANY (ARRAY(SELECT c.outbox_id FROM chosen c))
-        AND (w.outbox_id, w.subscriber) IN (SELECT c.outbox_id, c.subscriber FROM chosen c) IS TRUE
-    RETURNING w.outbox_id
-),
-continued AS MATERIALIZED (
-    SELECT
-        c.outbox_id, c.subscriber, c.aggregate_type, c.aggregate_id,
-        s.patterns, s.since, s.withheld,
-        (
-            SELECT e.id
-            FROM events.outbox e
-            WHERE c.onward
-                AND e.aggregate_type = ANY (ARRAY[c.aggregate_type])
-                AND e.aggregate_id = c.aggregate_id
-                AND e.id > c.outbox_id
-                AND e.event_type LIKE ANY (COALESCE(s.patterns, '{%}'))
-                AND (e.next_retry_at IS NULL OR (e.id <@ s.withheld) IS NOT TRUE)
-                AND (
-                    e.published_at < COALESCE(s.since, 'infinity')
-                    OR EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))
-                )
-                AND NOT EXISTS (
-                    SELECT FROM events.outbox_owed x
-                    WHERE x.outbox_id = e.id
-                        AND x.subscriber || '' = c.subscriber
-                        AND x.next_retry_at = 'infinity'
-                    OFFSET 0
-                )
-                AND (e.id, c.subscriber) NOT IN (SELECT x.outbox_id, x.subscriber FROM chosen x)
-            ORDER BY e.aggregate_type, e.id
-            LIMIT 1
-        ) AS onward_id,
-        (
-            SELECT w.outbox_id
-            FROM events.outbox_owed w
-            WHERE w.aggregate_type = ANY (ARRAY[c.aggregate_type])
-                AND w.aggregate_id = c.aggregate_id
-                AND w.subscriber = c.subscriber
-                AND w.outbox_id > c.outbox_id
-                AND w.next_retry_at < 'infinity'
-            ORDER BY w.aggregate_type, w.outbox_id
-            LIMIT 1
-        ) AS next_owed_id
-    FROM chosen c
-    LEFT JOIN events.outbox_subscriber s ON s.name = c.subscriber
-),
-next AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT DISTINCT successor.id, c.subscriber, c.aggregate_type, c.aggregate_id, successor.onward
-    FROM continued c
-    CROSS JOIN LATERAL (
-        SELECT c.onward_id AS id, true AS onward
-        WHERE c.onward_id IS NOT NULL
-        UNION ALL
-        (
-            SELECT e.id, false
-            FROM events.outbox e
-            WHERE e.aggregate_type = ANY (ARRAY[c.aggregate_type])
-                AND e.aggregate_id = c.aggregate_id
-                AND e.id > c.outbox_id
-                AND e.id <= LEAST(c.onward_id - 1, c.next_owed_id - 1, 9223372036854775807)
-                AND e.event_type LIKE ANY (c.patterns)
-                AND (e.next_retry_at IS NULL OR (e.id <@ c.withheld) IS NOT TRUE)
-                AND (e.published_at < c.since) IS NOT TRUE
-                AND NOT EXISTS (SELECT FROM events.outbox_bit(c.subscriber, e.id))
-                AND (c.since < 'infinity' OR e.next_retry_at IS DISTINCT FROM 'infinity')
-                AND NOT EXISTS (
-                    SELECT FROM events.outbox_owed x
-                    WHERE x.outbox_id = e.id
-                        AND x.subscriber || '' = c.subscriber
-                    OFFSET 0
-                )
-            ORDER BY e.aggregate_type, e.id
-            LIMIT 1
-        )
-    ) successor
-    ORDER BY 1, 2
-    ON CONFLICT (outbox_id, subscriber) DO UPDATE
-    SET onward = outbox_owed.onward OR EXCLUDED.onward
-)
-SELECT c.outbox_id, c.subscriber
-FROM chosen c
-`
-
-type PassOwedParams struct {
-	Ids         []int64
-	Subscribers []string
-}
-
-type PassOwedRow struct {
-	OutboxID   int64
-	Subscriber string
-}
-
-// Like PassEvents, for owed rows. Run TuneLookups and LockParts first.
-// IS TRUE makes an IN a hash lookup. As a join, it could compare all pairs of a batch.
-// rule:pending
-// Indexes: outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_aggregate_idx, outbox_mark_pkey.
-// chosen: the given deliveries that are in retry.
-// passed: turns them into dead letters.
-// continued: if a chosen row was an onward row, onward_id is the next event that is not pending.
-// next_owed_id is the aggregate's next owed row that is not a dead letter.
-// next: adds up to two owed rows for each chosen delivery, on later events of its aggregate:
-//   - The event onward_id gets an onward row.
-//   - The next pending event gets a row that is due now, so that the worker resumes at once. The
-//     search ends at the next owed row, which resumes the events after it. So no event is examined
-//     twice, however many rows of one aggregate are chosen.
-func (q *Queries) PassOwed(ctx context.Context, arg PassOwedParams) ([]PassOwedRow, error) {
-	rows, err := q.db.Query(ctx, PassOwed, arg.Ids, arg.Subscribers)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []PassOwedRow{}
-	for rows.Next() {
-		var i PassOwedRow
-		if err := rows.Scan(&i.OutboxID, &i.Subscriber); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const PassWaitingEvents = `-- name: PassWaitingEvents :many
-WITH blocker AS (
-    DELETE FROM events.outbox_owed w
-    WHERE w.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
-        AND w.subscriber || '' = $2::text
-    RETURNING w.outbox_id
-)
+const PassEvents = `-- name: PassEvents :exec
 UPDATE events.outbox o
-SET next_retry_at = CASE
-        WHEN o.next_retry_at IS NOT NULL OR o.id IN (SELECT b.outbox_id FROM blocker b) THEN now()
-        ELSE 'infinity'
-    END,
+SET next_retry_at = 'infinity',
     retry_count = GREATEST(o.retry_count, 10)
 WHERE o.id = ANY ((SELECT $1::bigint[])::bigint[])
-RETURNING o.id
 `
 
-type PassWaitingEventsParams struct {
-	Ids        []int64
-	Subscriber string
+// Makes the given events dead letters in their own rows, for a row reader. It stores no error,
+// because an operator's role may not update last_error.
+// Index: outbox_pkey.
+func (q *Queries) PassEvents(ctx context.Context, ids []int64) error {
+	_, err := q.db.Exec(ctx, PassEvents, ids)
+	return err
 }
 
-// Makes undelivered events dead letters of the only row reader. If an event or its
-// owed row was blocking the aggregate, the event becomes a retry instead, for PassEvents to finish.
-// It stores no error, because an operator's role may not update last_error.
-// Indexes: outbox_pkey, outbox_owed_pkey.
-func (q *Queries) PassWaitingEvents(ctx context.Context, arg PassWaitingEventsParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, PassWaitingEvents, arg.Ids, arg.Subscriber)
+const ReceiptsAmong = `-- name: ReceiptsAmong :many
+SELECT r.outbox_id, r.subscriber
+FROM events.outbox_receipt r
+WHERE r.outbox_id = ANY ((SELECT $1::bigint[])::bigint[])
+`
+
+// Returns the receipts of the given events. Their transactional handlers have committed.
+// Index: outbox_receipt_pkey.
+func (q *Queries) ReceiptsAmong(ctx context.Context, ids []int64) ([]EventsOutboxReceipt, error) {
+	rows, err := q.db.Query(ctx, ReceiptsAmong, ids)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
-	items := []int64{}
+	items := []EventsOutboxReceipt{}
 	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		items = append(items, id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const PassWaitingOwed = `-- name: PassWaitingOwed :many
-WITH
-chosen AS MATERIALIZED (
-    SELECT delivery.id, delivery.subscriber
-    FROM (
-        SELECT
-            unnest((SELECT $1::bigint[])) AS id,
-            unnest((SELECT $2::text[])) AS subscriber
-    ) delivery
-    WHERE NOT $3::boolean
-        OR NOT EXISTS (SELECT FROM events.outbox_bit(delivery.subscriber, delivery.id))
-),
-marked AS (
-    INSERT INTO events.outbox_mark AS m (subscriber, block, bits)
-    SELECT c.subscriber, c.id >> 10, bit_or(set_bit(0::bit(1024), (c.id & 1023)::int, 1))
-    FROM chosen c
-    WHERE $3::boolean
-    GROUP BY 1, 2
-    ON CONFLICT (subscriber, block) DO UPDATE
-    SET bits = m.bits | EXCLUDED.bits
-)
-INSERT INTO events.outbox_owed (
-    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at,
-    last_error
-)
-SELECT
-    c.id, c.subscriber, o.aggregate_type, o.aggregate_id, false, 10, 'infinity',
-    'given up by an operator'
-FROM chosen c
-CROSS JOIN LATERAL (
-    SELECT e.aggregate_type, e.aggregate_id
-    FROM events.outbox e
-    WHERE e.id = c.id
-    OFFSET 0
-) o
-ON CONFLICT (outbox_id, subscriber) DO UPDATE
-SET last_error = COALESCE(outbox_owed.last_error, EXCLUDED.last_error)
-RETURNING outbox_id, subscriber
-`
-
-type PassWaitingOwedParams struct {
-	Ids         []int64
-	Subscribers []string
-	Unmarked    bool
-}
-
-type PassWaitingOwedRow struct {
-	OutboxID   int64
-	Subscriber string
-}
-
-// Like PassWaitingEvents, with owed rows. An existing owed row only gets an error, for PassOwed to
-// finish. `unmarked` says that the deliveries' bits were not set: run LockFlags first then. If one
-// is set by now, a worker was faster, and the delivery is left out.
-// Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey.
-// chosen: the deliveries that still wait.
-// marked: sets their bits.
-func (q *Queries) PassWaitingOwed(ctx context.Context, arg PassWaitingOwedParams) ([]PassWaitingOwedRow, error) {
-	rows, err := q.db.Query(ctx, PassWaitingOwed, arg.Ids, arg.Subscribers, arg.Unmarked)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []PassWaitingOwedRow{}
-	for rows.Next() {
-		var i PassWaitingOwedRow
+		var i EventsOutboxReceipt
 		if err := rows.Scan(&i.OutboxID, &i.Subscriber); err != nil {
 			return nil, err
 		}

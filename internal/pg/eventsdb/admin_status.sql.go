@@ -158,7 +158,7 @@ dead AS MATERIALIZED (
         FROM events.outbox_owed o
         WHERE o.subscriber = s.subscriber
             AND o.next_retry_at >= 'infinity'
-        ORDER BY o.next_retry_at, o.outbox_id DESC
+        ORDER BY o.next_retry_at DESC, o.outbox_id DESC
         LIMIT $1::bigint
     ) w
 )
@@ -312,6 +312,52 @@ func (q *Queries) PartitionsOfEvents(ctx context.Context, ids []int64) ([]int32,
 	return partitions, err
 }
 
+const Replaying = `-- name: Replaying :many
+SELECT DISTINCT s.name::text AS subscriber
+FROM (SELECT unnest($1::text[]) AS name) s
+CROSS JOIN LATERAL (
+    (
+        SELECT f.request, f.last_error
+        FROM events.outbox_owed f
+        WHERE f.subscriber = s.name AND f.next_retry_at <= now()
+        ORDER BY f.next_retry_at, f.outbox_id
+        LIMIT 20
+    )
+    UNION ALL
+    (
+        SELECT l.request, l.last_error
+        FROM events.outbox_owed l
+        WHERE l.subscriber = s.name AND l.next_retry_at <= now()
+        ORDER BY l.next_retry_at DESC, l.outbox_id DESC
+        LIMIT 20
+    )
+) w
+WHERE w.request IS NOT NULL AND w.last_error IS NULL
+`
+
+// Returns those of the given subscribers that have a replay or resend which has not failed. It
+// examines their first and last 20 due rows. Run TuneLookups first.
+// Index: outbox_owed_due_idx.
+func (q *Queries) Replaying(ctx context.Context, subscribers []string) ([]string, error) {
+	rows, err := q.db.Query(ctx, Replaying, subscribers)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []string{}
+	for rows.Next() {
+		var subscriber string
+		if err := rows.Scan(&subscriber); err != nil {
+			return nil, err
+		}
+		items = append(items, subscriber)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}
+
 const RowsInRetry = `-- name: RowsInRetry :many
 SELECT r.id
 FROM events.outbox r
@@ -336,72 +382,6 @@ func (q *Queries) RowsInRetry(ctx context.Context, bound int64) ([]int64, error)
 			return nil, err
 		}
 		items = append(items, id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const SampleQueued = `-- name: SampleQueued :many
-SELECT s.name::text AS subscriber, array_agg(DISTINCT w.outbox_id)::bigint[] AS ids
-FROM (SELECT unnest($1::text[]) AS name) s
-CROSS JOIN LATERAL (
-    (
-        SELECT f.outbox_id, f.retry_count, f.last_error
-        FROM events.outbox_owed f
-        WHERE f.subscriber = s.name AND f.next_retry_at <= now()
-        ORDER BY f.next_retry_at, f.outbox_id
-        LIMIT $2::int
-    )
-    UNION ALL
-    (
-        SELECT l.outbox_id, l.retry_count, l.last_error
-        FROM events.outbox_owed l
-        WHERE l.subscriber = s.name AND l.next_retry_at <= now()
-        ORDER BY l.next_retry_at DESC, l.outbox_id DESC
-        LIMIT $2::int
-    )
-    UNION ALL
-    (
-        SELECT o.outbox_id, o.retry_count, o.last_error
-        FROM events.outbox_owed o
-        WHERE o.subscriber = ANY (ARRAY[s.name]) AND o.onward AND isfinite(o.next_retry_at)
-        ORDER BY o.subscriber, o.outbox_id
-        LIMIT $2::int
-    )
-) w
-WHERE w.retry_count = 0
-    AND w.last_error IS NULL
-GROUP BY s.name
-`
-
-type SampleQueuedParams struct {
-	Subscribers []string
-	Most        int32
-}
-
-type SampleQueuedRow struct {
-	Subscriber string
-	Ids        []int64
-}
-
-// Returns some owed rows of each given subscriber that have not failed: up to `most` each of its
-// first and last due rows, and of its first onward rows. Run TuneLookups first.
-// Indexes: outbox_owed_due_idx, outbox_owed_onward_idx.
-func (q *Queries) SampleQueued(ctx context.Context, arg SampleQueuedParams) ([]SampleQueuedRow, error) {
-	rows, err := q.db.Query(ctx, SampleQueued, arg.Subscribers, arg.Most)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []SampleQueuedRow{}
-	for rows.Next() {
-		var i SampleQueuedRow
-		if err := rows.Scan(&i.Subscriber, &i.Ids); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
 	}
 	if err := rows.Err(); err != nil {
 		return nil, err

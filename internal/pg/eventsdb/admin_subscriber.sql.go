@@ -38,13 +38,17 @@ owed AS (
 receipts AS (
     DELETE FROM events.outbox_receipt r
     WHERE r.subscriber = $1::text
+),
+stops AS (
+    DELETE FROM events.outbox_stopped t
+    WHERE t.subscriber = $1::text
 )
 DELETE FROM events.outbox_subscriber s
 WHERE s.name = $1::text AND (SELECT count(*) FROM owed) >= 0
 `
 
-// Deletes a subscriber with its owed rows and receipts. A foreign key deletes its bits. It locks
-// the events first, as LockEvents does.
+// Deletes a subscriber with its owed rows, receipts and stops. A foreign key deletes its bits. It
+// locks the events first, as LockEvents does.
 func (q *Queries) ForgetSubscriber(ctx context.Context, name string) error {
 	_, err := q.db.Exec(ctx, ForgetSubscriber, name)
 	return err
@@ -77,6 +81,7 @@ undelivered AS (
             WHERE x.outbox_id = e.id
                 AND x.subscriber = s.name
         )
+        AND NOT EXISTS (SELECT FROM events.outbox_stop(s.name, e.id))
     UNION ALL
     -- Unmarked events.
     SELECT e.id, s.since = 'infinity' AND (e.next_retry_at = 'infinity') IS TRUE
@@ -186,6 +191,15 @@ receipts AS (
     UPDATE events.outbox_receipt r
     SET subscriber = $1::text
     WHERE r.subscriber = $2::text
+),
+stops AS (
+    UPDATE events.outbox_stopped t
+    SET subscriber = $1::text
+    WHERE t.subscriber = $2::text
+        AND NOT EXISTS (
+            SELECT FROM events.outbox_stopped u
+            WHERE u.outbox_id = t.outbox_id AND u.subscriber = $1::text
+        )
 )
 UPDATE events.outbox_subscriber s
 SET name = $1::text
@@ -197,8 +211,8 @@ type RenameSubscriberParams struct {
 	Name    string
 }
 
-// Renames a subscriber, also in its owed rows and receipts. A foreign key updates its bits. The
-// new name must be unused, so run ForgetSubscriber for it first.
+// Renames a subscriber, also in its owed rows, receipts and stops. A foreign key updates its bits.
+// The new name must be unused, so run ForgetSubscriber for it first.
 func (q *Queries) RenameSubscriber(ctx context.Context, arg RenameSubscriberParams) error {
 	_, err := q.db.Exec(ctx, RenameSubscriber, arg.NewName, arg.Name)
 	return err

@@ -63,86 +63,17 @@ func (q *Queries) PruneSubscriptions(ctx context.Context) error {
 	return err
 }
 
-const ReplaysReaching = `-- name: ReplaysReaching :many
-WITH
-latest AS MATERIALIZED (
-    SELECT
-        CASE
-            WHEN count(*) < 1000 THEN max(earlier.occurred_at)
-            ELSE 'infinity'
-        END AS occurred_at
-    FROM events.outbox e
-    CROSS JOIN LATERAL (
-        SELECT b.occurred_at
-        FROM events.outbox b
-        WHERE b.aggregate_type = ANY (ARRAY[e.aggregate_type])
-            AND b.aggregate_id = e.aggregate_id
-            AND b.id <= e.id
-        ORDER BY b.aggregate_type DESC, b.id DESC
-        LIMIT 1000
-    ) earlier
-    WHERE e.id = $1::bigint
-)
-SELECT
-    a.about AS subscriber,
-    min(a.done_at)::timestamptz AS began_at,
-    max(a.done_at)::timestamptz AS ended_at,
-    max(a.replayed_since)::timestamptz AS since
-FROM events.outbox_action a
-WHERE a.outbox_ids = '{}'
-    AND a.verb = 'replay'
-GROUP BY a.id, a.about
-HAVING (max(a.replayed_since) > (SELECT l.occurred_at FROM latest l)) IS NOT TRUE
-`
-
-type ReplaysReachingRow struct {
-	Subscriber string
-	BeganAt    pgtype.Timestamptz
-	EndedAt    pgtype.Timestamptz
-	Since      pgtype.Timestamptz
-}
-
-// Returns the replays that may have included an event. `since` is NULL for an interrupted replay.
-//
-// A replay finds each aggregate's first event since a given time, and sends all events from that id
-// on. So it also includes this event if one with a lower id occurred after that time.
-//
-// The query scans all operator actions. = ANY (ARRAY[...]) is an equality test that forces the
-// index: see the planner hints in db/queries/README.md.
-// Indexes: outbox_pkey, outbox_aggregate_idx.
-// latest: the latest occurred_at in the aggregate up to this event, or 'infinity' if there are too
-// many events to check.
-func (q *Queries) ReplaysReaching(ctx context.Context, id int64) ([]ReplaysReachingRow, error) {
-	rows, err := q.db.Query(ctx, ReplaysReaching, id)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []ReplaysReachingRow{}
-	for rows.Next() {
-		var i ReplaysReachingRow
-		if err := rows.Scan(
-			&i.Subscriber,
-			&i.BeganAt,
-			&i.EndedAt,
-			&i.Since,
-		); err != nil {
-			return nil, err
-		}
-		items = append(items, i)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
 const SubscribersOfEvent = `-- name: SubscribersOfEvent :many
 SELECT
     s.name, s.types,
     (e.event_type LIKE ANY (s.patterns))::boolean AS wanted,
     (e.id <@ s.withheld)::boolean AS withheld,
-    EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))::boolean AS marked
+    EXISTS (SELECT FROM events.outbox_bit(s.name, e.id))::boolean AS marked,
+    EXISTS (
+        SELECT FROM events.outbox_mark m
+        WHERE m.subscriber = s.name AND m.block = e.id >> 10
+            AND get_bit(m.served, (e.id & 1023)::int) = 1
+    )::boolean AS served
 FROM events.outbox_subscriber s, events.outbox e
 WHERE e.id = $1::bigint
 `
@@ -153,6 +84,7 @@ type SubscribersOfEventRow struct {
 	Wanted   bool
 	Withheld bool
 	Marked   bool
+	Served   bool
 }
 
 // Returns, for each registered subscriber, whether it now wants an event's type and has marked the
@@ -175,6 +107,7 @@ func (q *Queries) SubscribersOfEvent(ctx context.Context, id int64) ([]Subscribe
 			&i.Wanted,
 			&i.Withheld,
 			&i.Marked,
+			&i.Served,
 		); err != nil {
 			return nil, err
 		}

@@ -9,6 +9,18 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
+type EventsOutboxReceipt struct {
+	OutboxID   int64
+	Subscriber string
+}
+
+type EventsOutboxStopped struct {
+	OutboxID   int64
+	Subscriber string
+	State      string
+	Action     uuid.UUID
+}
+
 type Outbox struct {
 	ID            int64
 	AggregateType string

@@ -738,7 +738,7 @@ func (q *Queries) ReadPayload(ctx context.Context, id int64) ([]byte, error) {
 const ReloadLanes = `-- name: ReloadLanes :many
 SELECT
     lanes.lane, lanes.blocker, refill.id, refill.event_type, refill.occurred_at, refill.retry_count,
-    refill.state, refill.owed, refill.marked,
+    refill.state, refill.owed, refill.marked, refill.request,
     CASE
         WHEN refill.state < 2
             AND refill.bytes_before < $1::bigint
@@ -807,17 +807,18 @@ CROSS JOIN LATERAL (
         undelivered.event_type,
         undelivered.payload,
         undelivered.occurred_at,
-        COALESCE(undelivered.owed_state_and_count[2], 0)::int AS retry_count,
-        COALESCE(undelivered.owed_state_and_count[1], 0)::int AS state,
-        (undelivered.owed_state_and_count IS NOT NULL)::boolean AS owed,
+        COALESCE(undelivered.owed_count, 0)::int AS retry_count,
+        COALESCE(undelivered.owed_state, 0)::int AS state,
+        (undelivered.owed_state IS NOT NULL)::boolean AS owed,
         undelivered.marked::boolean AS marked,
+        undelivered.request,
         sum(pg_column_size(undelivered.payload)) OVER (
             ORDER BY undelivered.aggregate_type, undelivered.id
             ROWS UNBOUNDED PRECEDING
         ) - pg_column_size(undelivered.payload) AS bytes_before
     FROM (
         -- undelivered: the scanned events that have no bit, or are owed.
-        SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at, marked, owed_state_and_count
+        SELECT id, aggregate_type, aggregate_id, event_type, payload, occurred_at, published_at, retry_count, last_error, next_retry_at, marked, owed_state, owed_count, request
         FROM (
             -- scanned: the aggregate's next events, whether delivered or not.
             SELECT
@@ -835,30 +836,27 @@ CROSS JOIN LATERAL (
                     )
                     ELSE false
                 END AS marked,
-                CASE
-                    WHEN stored.id >= lanes.first_owed THEN (
-                        -- An array, so that one lookup returns both values.
-                        SELECT ARRAY[
-                            CASE
-                                WHEN owed_row.onward OR owed_row.next_retry_at > now()
-                                THEN 2 -- waiting
-                                WHEN owed_row.retry_count > 0 OR owed_row.last_error IS NOT NULL
-                                THEN 1 -- due
-                                ELSE 0 -- pending
-                            END,
-                            owed_row.retry_count
-                        ]
-                        FROM events.outbox_owed owed_row
-                        WHERE owed_row.aggregate_type = ANY (ARRAY[stored.aggregate_type])
-                            AND owed_row.aggregate_id = stored.aggregate_id
-                            AND owed_row.subscriber = $3::text
-                            AND owed_row.next_retry_at < 'infinity'
-                            AND owed_row.outbox_id BETWEEN stored.id AND stored.id
-                        ORDER BY owed_row.aggregate_type, owed_row.outbox_id
-                        LIMIT 1
-                    )
-                END AS owed_state_and_count
+                own.owed_state, own.owed_count, own.request
             FROM events.outbox stored
+            LEFT JOIN LATERAL (
+                SELECT
+                    CASE
+                        WHEN owed_row.onward OR owed_row.next_retry_at > now() THEN 2 -- waiting
+                        WHEN owed_row.retry_count > 0 OR owed_row.last_error IS NOT NULL
+                        THEN 1 -- due
+                        ELSE 0 -- pending
+                    END AS owed_state,
+                    owed_row.retry_count AS owed_count, owed_row.request
+                FROM events.outbox_owed owed_row
+                WHERE stored.id >= lanes.first_owed
+                    AND owed_row.aggregate_type = ANY (ARRAY[stored.aggregate_type])
+                    AND owed_row.aggregate_id = stored.aggregate_id
+                    AND owed_row.subscriber = $3::text
+                    AND owed_row.next_retry_at < 'infinity'
+                    AND owed_row.outbox_id BETWEEN stored.id AND stored.id
+                ORDER BY owed_row.aggregate_type, owed_row.outbox_id
+                LIMIT 1
+            ) own ON true
             WHERE stored.aggregate_type = ANY (ARRAY[lanes.aggregate_type])
                 AND stored.aggregate_id = lanes.aggregate_id
                 AND stored.id BETWEEN lanes.from_id AND lanes.to_id
@@ -866,7 +864,7 @@ CROSS JOIN LATERAL (
             LIMIT $8::bigint + 100
         ) scanned
         WHERE NOT scanned.marked
-            OR scanned.owed_state_and_count IS NOT NULL
+            OR scanned.owed_state IS NOT NULL
         ORDER BY scanned.aggregate_type, scanned.id
         LIMIT $8::bigint
     ) undelivered
@@ -882,6 +880,7 @@ CROSS JOIN LATERAL (
         3 AS state,
         false AS owed,
         false AS marked,
+        NULL AS request,
         0 AS bytes_before
     FROM (
         -- scan_end: the last event of a full scan.
@@ -920,6 +919,7 @@ type ReloadLanesRow struct {
 	State      int32
 	Owed       bool
 	Marked     bool
+	Request    uuid.NullUUID
 	Payload    []byte
 }
 
@@ -932,6 +932,7 @@ type ReloadLanesRow struct {
 //	blocker  The id of an event before from_id that blocks the aggregate, or else from_id.
 //	owed     Whether the event has an owed row, which then provides state and retry_count. An
 //	         onward row has state 2 until ExpandOnward has processed it.
+//	request  The owed row's replay or resend, if any.
 //
 // When a dead letter is retried, a million later events of its aggregate may already be marked. So
 // the scan stops after per_lane + 100 rows, and a row of state 3 says where to resume.
@@ -967,6 +968,7 @@ func (q *Queries) ReloadLanes(ctx context.Context, arg ReloadLanesParams) ([]Rel
 			&i.State,
 			&i.Owed,
 			&i.Marked,
+			&i.Request,
 			&i.Payload,
 		); err != nil {
 			return nil, err

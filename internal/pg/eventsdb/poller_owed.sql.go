@@ -79,7 +79,8 @@ subscription AS MATERIALIZED (
 locked AS MATERIALIZED (
     SELECT
         h.outbox_id, h.aggregate_type, h.aggregate_id,
-        h.last_error IS NOT NULL
+        COALESCE(h.request, gen_random_uuid()) AS request,
+        h.last_error IS NOT NULL OR h.request IS NULL
             OR EXISTS (
                 SELECT FROM events.outbox e, subscription
                 WHERE e.id = h.outbox_id
@@ -99,7 +100,7 @@ locked AS MATERIALIZED (
     FOR UPDATE OF h SKIP LOCKED
 ),
 head AS MATERIALIZED (
-    SELECT l.outbox_id, l.aggregate_type, l.aggregate_id, l.stays, $5::bigint / count(*) OVER () AS most
+    SELECT l.outbox_id, l.aggregate_type, l.aggregate_id, l.request, l.stays, $5::bigint / count(*) OVER () AS most
     FROM locked l
     WHERE l.outbox_id IN (
         SELECT min(k.outbox_id)
@@ -119,12 +120,14 @@ unwanted AS (
         AND o.outbox_id = ANY (ARRAY(SELECT h.outbox_id FROM head h WHERE NOT h.stays))
 ),
 later AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, request
+    )
     SELECT
         n.id,
         $1::text,
         h.aggregate_type, h.aggregate_id,
-        n.nth = h.most
+        n.nth = h.most, h.request
     FROM head h
     CROSS JOIN subscription
     CROSS JOIN LATERAL (
@@ -149,6 +152,7 @@ later AS (
                 ORDER BY x.outbox_id
                 OFFSET 0
             )
+            AND NOT EXISTS (SELECT FROM events.outbox_stop($1::text, e.id))
         ORDER BY e.aggregate_type, e.id
         LIMIT h.most
     ) n
@@ -192,13 +196,14 @@ type ExpandOnwardRow struct {
 // Indexes: outbox_owed_onward_idx, outbox_owed_aggregate_idx, outbox_owed_pkey,
 // outbox_aggregate_idx, outbox_pkey.
 // subscription: the subscriber's settings.
-// locked: the batch of onward rows. `stays` is true for a row to keep: its delivery has failed, or
-// the subscriber wants the event's type.
+// locked: the batch of onward rows. `stays` is true for a row to keep: its delivery has failed or
+// is a first one, or the subscriber wants the event's type. The row of a first delivery has no
+// request.
 // head: the first of those rows in each aggregate, with an equal share of the limit.
 // plain: turns the heads that stay into plain rows.
 // unwanted: deletes the other heads.
 // later: adds rows for the later events that the subscriber is already done with, except for its
-// dead letters and withheld events. The normal fetch delivers the pending ones.
+// dead letters, and withheld or stopped events. The normal fetch delivers the pending ones.
 func (q *Queries) ExpandOnward(ctx context.Context, arg ExpandOnwardParams) ([]ExpandOnwardRow, error) {
 	rows, err := q.db.Query(ctx, ExpandOnward,
 		arg.Subscriber,

@@ -152,6 +152,11 @@ FROM (
             s.registration::bigint AS registration,
             s.since::timestamptz AS since,
             s.paused_at IS NOT NULL AS paused,
+            CASE WHEN (SELECT count(*) > 0 FROM events.outbox_hold a) THEN (
+                SELECT bit_or(~h.noticed)
+                FROM events.outbox_hold h
+                WHERE h.subscriber = s.name AND h.expires_at > now()
+            ) END AS unnoticed,
             s.walked IS NOT NULL AS walking,
             s.first_retry_at < 'infinity' AS retrying,
             s.first_retry_at = 'infinity' AS only_dead,

@@ -173,6 +173,10 @@ func (q *Queries) ForgetOrphanedMarks(ctx context.Context) error {
 
 const ForgetOrphanedOwed = `-- name: ForgetOrphanedOwed :many
 WITH
+stops AS (
+    DELETE FROM events.outbox_stopped t
+    WHERE NOT EXISTS (SELECT FROM events.outbox o WHERE o.id = t.outbox_id)
+),
 lost AS (
     DELETE FROM events.outbox_owed w
     WHERE NOT EXISTS (
@@ -181,11 +185,13 @@ lost AS (
             AND o.aggregate_type = w.aggregate_type
             AND o.aggregate_id = w.aggregate_id
     )
-    RETURNING w.subscriber, w.outbox_id, w.aggregate_type, w.aggregate_id, w.onward
+    RETURNING w.subscriber, w.outbox_id, w.aggregate_type, w.aggregate_id, w.onward, w.request
 ),
 moved AS (
-    INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
-    SELECT DISTINCT n.id, l.subscriber, l.aggregate_type, l.aggregate_id, true
+    INSERT INTO events.outbox_owed (
+        outbox_id, subscriber, aggregate_type, aggregate_id, onward, request
+    )
+    SELECT DISTINCT ON (1, 2) n.id, l.subscriber, l.aggregate_type, l.aggregate_id, true, l.request
     FROM lost l
     CROSS JOIN LATERAL (
         SELECT e.id
@@ -203,6 +209,7 @@ moved AS (
                     AND x.subscriber = l.subscriber
                     AND x.next_retry_at = 'infinity'
             )
+            AND NOT EXISTS (SELECT FROM events.outbox_stop(l.subscriber, e.id))
         ORDER BY e.aggregate_type, e.id
         LIMIT 1
     ) n
@@ -227,6 +234,7 @@ type ForgetOrphanedOwedRow struct {
 
 // Deletes the owed rows of events that no longer exist, and counts them for each subscriber.
 // Index: outbox_aggregate_idx.
+// stops: deletes the stops of those events.
 // lost: deletes the rows whose id is gone, or now belongs to another aggregate.
 // moved: moves each deleted onward row to the next event of its aggregate that is published or
 // marked, and is not a dead letter of the subscriber.

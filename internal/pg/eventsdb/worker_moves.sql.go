@@ -8,6 +8,7 @@ package eventsdb
 import (
 	"context"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
@@ -25,43 +26,6 @@ type AddFormerNameParams struct {
 // Remembers a subscriber's name before a rename, so that a program with that name can take it back.
 func (q *Queries) AddFormerName(ctx context.Context, arg AddFormerNameParams) error {
 	_, err := q.db.Exec(ctx, AddFormerName, arg.FormerName, arg.Name)
-	return err
-}
-
-const CopyFailures = `-- name: CopyFailures :exec
-INSERT INTO events.outbox_owed (
-    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-    next_retry_at
-)
-SELECT
-    w.outbox_id,
-    $1::text,
-    w.aggregate_type, w.aggregate_id, false, w.retry_count, w.last_error, w.next_retry_at
-FROM (SELECT unnest($2::bigint[]) AS id, unnest($3::text[]) AS giver) u
-CROSS JOIN LATERAL (
-    SELECT o.outbox_id, o.subscriber, o.aggregate_type, o.aggregate_id, o.onward, o.retry_count, o.last_error, o.next_retry_at
-    FROM events.outbox_owed o
-    WHERE o.outbox_id = ANY (ARRAY[u.id]) AND o.subscriber || '' = u.giver
-    ORDER BY o.outbox_id
-    OFFSET 0
-) w
-ON CONFLICT (outbox_id, subscriber) DO UPDATE
-SET retry_count = EXCLUDED.retry_count,
-    last_error = EXCLUDED.last_error,
-    next_retry_at = EXCLUDED.next_retry_at
-`
-
-type CopyFailuresParams struct {
-	Subscriber string
-	Ids        []int64
-	Givers     []string
-}
-
-// Gives a subscriber the retries and dead letters that others have for the given events. `ids` and
-// `givers` are parallel arrays.
-// Index: outbox_owed_pkey.
-func (q *Queries) CopyFailures(ctx context.Context, arg CopyFailuresParams) error {
-	_, err := q.db.Exec(ctx, CopyFailures, arg.Subscriber, arg.Ids, arg.Givers)
 	return err
 }
 
@@ -134,7 +98,6 @@ const MayMove = `-- name: MayMove :one
 SELECT (
     has_table_privilege('events.outbox_subscription', 'SELECT')
     AND has_table_privilege('events.outbox_subscription', 'INSERT')
-    AND has_table_privilege('events.outbox_action', 'SELECT')
     AND has_table_privilege('events.outbox_subscriber', 'DELETE')
     AND has_column_privilege('events.outbox_receipt', 'subscriber', 'UPDATE')
     AND has_column_privilege('events.outbox_attempt', 'subscriber', 'UPDATE')
@@ -151,6 +114,59 @@ func (q *Queries) MayMove(ctx context.Context) (bool, error) {
 	var column_1 bool
 	err := row.Scan(&column_1)
 	return column_1, err
+}
+
+const OweMoved = `-- name: OweMoved :exec
+INSERT INTO events.outbox_owed (
+    outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
+    next_retry_at, request
+)
+SELECT
+    u.id, $1::text, e.aggregate_type, e.aggregate_id, false,
+    COALESCE(w.retry_count, 0), w.last_error, COALESCE(w.next_retry_at, now()),
+    NULLIF(u.request, '00000000-0000-0000-0000-000000000000')
+FROM (
+    SELECT
+        unnest($2::bigint[]) AS id,
+        unnest($3::text[]) AS giver,
+        unnest($4::uuid[]) AS request
+) u
+CROSS JOIN LATERAL (
+    SELECT i.aggregate_type, i.aggregate_id FROM events.outbox i WHERE i.id = u.id OFFSET 0
+) e
+LEFT JOIN LATERAL (
+    SELECT o.outbox_id, o.subscriber, o.aggregate_type, o.aggregate_id, o.onward, o.retry_count, o.last_error, o.next_retry_at, o.request
+    FROM events.outbox_owed o
+    WHERE o.outbox_id = ANY (ARRAY[u.id]) AND o.subscriber || '' = u.giver
+    ORDER BY o.outbox_id
+    OFFSET 0
+) w ON true
+ON CONFLICT (outbox_id, subscriber) DO UPDATE
+SET retry_count = EXCLUDED.retry_count,
+    last_error = EXCLUDED.last_error,
+    next_retry_at = EXCLUDED.next_retry_at,
+    request = EXCLUDED.request
+`
+
+type OweMovedParams struct {
+	Subscriber string
+	Ids        []int64
+	Givers     []string
+	Requests   []uuid.UUID
+}
+
+// Gives a subscriber owed rows for the given events, each with its entry in `requests`, which is
+// the nil UUID for a first delivery. A row takes the failure of its entry in `givers`, if that
+// subscriber has one. Run LockEvents first.
+// Indexes: outbox_pkey, outbox_owed_pkey.
+func (q *Queries) OweMoved(ctx context.Context, arg OweMovedParams) error {
+	_, err := q.db.Exec(ctx, OweMoved,
+		arg.Subscriber,
+		arg.Ids,
+		arg.Givers,
+		arg.Requests,
+	)
+	return err
 }
 
 const ProgressOf = `-- name: ProgressOf :many
@@ -183,7 +199,14 @@ SELECT
         )
         AND NOT EXISTS (SELECT FROM events.outbox_bit($1::text, e.id))
     ) IS TRUE)::boolean AS unread,
+    EXISTS (
+        SELECT FROM events.outbox_mark m
+        WHERE m.subscriber = $1::text AND m.block = e.id >> 10
+            AND get_bit(m.served, (e.id & 1023)::int) = 1
+        OFFSET 0
+    )::boolean AS served,
     (w.outbox_id IS NOT NULL)::boolean AS owed,
+    w.request,
     ((w.retry_count > 0 OR w.last_error IS NOT NULL) IS TRUE)::boolean AS failed,
     EXISTS (
         SELECT FROM events.outbox_receipt r
@@ -199,7 +222,7 @@ SELECT
     )::text[] AS types_then
 FROM events.outbox e
 LEFT JOIN LATERAL (
-    SELECT o.outbox_id, o.retry_count, o.last_error
+    SELECT o.outbox_id, o.retry_count, o.last_error, o.request
     FROM events.outbox_owed o
     WHERE o.outbox_id = ANY (ARRAY[e.id]) AND o.subscriber || '' = $1::text
     ORDER BY o.outbox_id
@@ -207,7 +230,6 @@ LEFT JOIN LATERAL (
 ) w ON true
 WHERE e.id = ANY ((SELECT $2::bigint[])::bigint[])
 ORDER BY e.id
-FOR NO KEY UPDATE OF e
 `
 
 type ProgressOfParams struct {
@@ -221,15 +243,17 @@ type ProgressOfRow struct {
 	ID        int64
 	EventType string
 	Unread    bool
+	Served    bool
 	Owed      bool
+	Request   uuid.NullUUID
 	Failed    bool
 	Receipt   bool
 	TypesThen []string
 }
 
-// Returns how far a subscriber has got with each of the given events, and locks them as
-// LockEvents does. types_then has the subscriber's types at the last time that it still had to
-// process the event. If they match and the event is neither unread nor owed, it was handled.
+// Returns how far a subscriber has got with each of the given events. types_then has its types
+// at the last time that it still had to process the event. If they match and the event is neither
+// unread, owed nor discarded, it was handled. So it was if `served` is true.
 // history_of and retired_at select the history: the subscriber's own, or one from Retirements.
 // rule:pending
 // Indexes: outbox_pkey, outbox_mark_pkey, outbox_owed_pkey, outbox_receipt_pkey.
@@ -252,7 +276,9 @@ func (q *Queries) ProgressOf(ctx context.Context, arg ProgressOfParams) ([]Progr
 			&i.ID,
 			&i.EventType,
 			&i.Unread,
+			&i.Served,
 			&i.Owed,
+			&i.Request,
 			&i.Failed,
 			&i.Receipt,
 			&i.TypesThen,
@@ -300,7 +326,7 @@ type RecordMoveParams struct {
 
 // Adds a row to a subscriber's history with the events that a move has reassigned, if there are
 // any. `types` are the subscriber's types after the move. db/schema/14_subscription_history.sql
-// explains `ceded` and `inherited`. An event that is both owed and inherited is a replay or resend.
+// explains `ceded` and `inherited`.
 // A range cannot end at the highest id, so NULLIF leaves it open.
 func (q *Queries) RecordMove(ctx context.Context, arg RecordMoveParams) error {
 	_, err := q.db.Exec(ctx, RecordMove,

@@ -25,9 +25,6 @@ func (c *Cursor) SetSpans(spans []idrange.Span, complete bool) {
 	c.ahead = unmarked{loaded: true, spans: Union(spans), complete: complete}
 }
 
-// ForgetSpans makes the next fetch read the unmarked ids again.
-func (c *Cursor) ForgetSpans() { c.ahead = unmarked{} }
-
 // Spans returns the id ranges in which the next fetch should look for new rows.
 func (c *Cursor) Spans() []idrange.Span { return c.ahead.spans }
 

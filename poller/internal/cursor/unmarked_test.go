@@ -58,9 +58,6 @@ func TestMarks(t *testing.T) {
 	expect.Equal(t, "NeedsSpans", r.NeedsSpans(), false, "no id above the position was marked")
 	r.RecordMark(5)
 	expect.Equal(t, "NeedsSpans", r.NeedsSpans(), true, "a fetch would repeat the marked event 5")
-	r.fetch()
-	r.ForgetSpans()
-	expect.Equal(t, "NeedsSpans", r.NeedsSpans(), true, "the spans were forgotten")
 }
 
 func TestTail(t *testing.T) {

@@ -3,7 +3,8 @@ package fetch
 import (
 	"context"
 	"math"
-	"slices"
+
+	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/idrange"
@@ -114,7 +115,8 @@ func (s *Source) Reload(
 		params.FromIds = append(params.FromIds, l.From)
 	}
 	results := make([]Reloaded, len(lanes))
-	rows, err := s.read(ctx, int64(maxBytes), maxBytes*len(lanes), func(payloadLimit int64) (rows []*queue.Row, err error) {
+	requests := make(map[*queue.Row]uuid.UUID)
+	_, err := s.read(ctx, int64(maxBytes), maxBytes*len(lanes), func(payloadLimit int64) (rows []*queue.Row, err error) {
 		params.MaxBytes = payloadLimit
 		found, err := session.Query(ctx, s.session, "reload lanes", eventsdb.New(s.withBudget(maxBytes*len(lanes))).ReloadLanes, params)
 		for _, f := range found {
@@ -129,6 +131,9 @@ func (s *Source) Reload(
 				Owed:       f.Owed,
 				Marked:     f.Marked,
 			}
+			if f.Request.Valid {
+				requests[e] = f.Request.UUID
+			}
 			r := &results[f.Lane-1]
 			r.Blocked = f.Blocker < lanes[f.Lane-1].From
 			r.Blocker = f.Blocker
@@ -140,6 +145,8 @@ func (s *Source) Reload(
 	if err != nil {
 		return nil, err
 	}
-	owed := slices.DeleteFunc(rows, func(r *queue.Row) bool { return !r.Owed })
-	return results, s.tagReplays(ctx, sub.Name, owed)
+	for row, action := range requests {
+		row.Origin = s.replayOrigin(action)
+	}
+	return results, nil
 }

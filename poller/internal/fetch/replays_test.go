@@ -1,7 +1,6 @@
 package fetch
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/google/uuid"
@@ -11,12 +10,11 @@ import (
 	"github.com/outbox/outbox/poller/internal/queue"
 )
 
-// resend records an operator's action that sends events again, and returns its id.
+// resend queues events again, and returns the id of that request.
 func (f *fixture) resend(ids ...int64) string {
 	action := uuid.New()
-	f.db.Exec(f.t, `INSERT INTO events.outbox_action (id, verb, operator, about, outbox_ids, subscribers)
-		VALUES ($1, 'resend', '', '', $2, $3)`, action, ids, slices.Repeat(f.Subscribers, len(ids)))
 	f.owe(due, ids...)
+	f.db.Exec(f.t, "UPDATE events.outbox_owed SET request = $1 WHERE outbox_id = ANY ($2)", action, ids)
 	return action.String()
 }
 
@@ -40,18 +38,5 @@ func TestReplays(t *testing.T) {
 		expect.Items(t, "actions", actionsOf(rows), "", "", first, second, first)
 		expect.Equal(t, "the rows of one action share their origin", rows[2].Origin == rows[4].Origin, true)
 		expect.Equal(t, "registration of a resent event", rows[2].Origin.Registration, f.Origin.Registration)
-	})
-	run("a role that may not read the actions gets the events, and asks only once", func(t *testing.T, f *fixture) {
-		f.insert(order, 1)
-		f.resend(1)
-		role, _ := f.db.AsWorker(t)
-		f.exec("REVOKE ALL ON events.outbox_action FROM " + role)
-		f.set("role", role)
-		for range 2 {
-			rows, err := f.reload(ample)
-			expect.NoError(t, err)
-			expect.Items(t, "actions", actionsOf(rows), "")
-		}
-		expect.Items(t, "queries", f.queries, "ReloadLanes", "RequestsOf", "ReloadLanes")
 	})
 }

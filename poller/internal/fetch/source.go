@@ -5,6 +5,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/outbox/outbox/internal/lib/handlerctx"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/queue"
@@ -17,8 +18,7 @@ type Source struct {
 	Config
 	session *session.Session
 	scanner scanner
-	// replays caches one [queue.Origin] per replay, keyed by the id of the operator's action; see
-	// tagReplays. The map is nil if the database role may not read those actions.
+	// replays caches one [queue.Origin] per replay, keyed by the id of the operator's action.
 	replays map[uuid.UUID]*queue.Origin
 	// others holds the partitions of other replicas, whose events the queries skip.
 	others partition.Set
@@ -43,6 +43,23 @@ func New(sess *session.Session, cfg Config) *Source {
 // SetPartitions restricts later queries to the events in the given partitions.
 func (s *Source) SetPartitions(partitions partition.Set) {
 	s.others = partition.All.Without(partitions)
+}
+
+// maxReplays is the number of cached actions above which the cache is cleared.
+const maxReplays = 1000
+
+// replayOrigin returns the origin of the rows that a replay or resend has requested. Their handler
+// context has the id of that action.
+func (s *Source) replayOrigin(action uuid.UUID) *queue.Origin {
+	if len(s.replays) > maxReplays {
+		clear(s.replays)
+	}
+	if s.replays[action] == nil {
+		origin := *s.Origin
+		origin.HandlerContext = handlerctx.WithReplay(origin.HandlerContext, action.String())
+		s.replays[action] = &origin
+	}
+	return s.replays[action]
 }
 
 // Workers counts the active workers of all groups.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgjson"
+	"github.com/outbox/outbox/poller/internal/partition"
 	"github.com/outbox/outbox/poller/internal/session"
 )
 
@@ -29,7 +30,8 @@ type State struct {
 	Name         string
 	Since        pgjson.Time
 	Registration int64
-	Erasures     int64 // When it changes, the worker reads its queued events again.
+	Erasures     int64  // When it changes, the worker reads its queued events again.
+	Unnoticed    *int64 // nil unless a command holds it; then the partitions that have yet to report
 	Paused       bool
 	Walking      bool // a backfill is running
 	CaughtUp     bool // all events are below the checkpoint
@@ -112,6 +114,14 @@ func (s *Source) States(ctx context.Context, peers []int32) (States, error) {
 		return States{}, ErrReset
 	}
 	return states, err
+}
+
+// ReportHeld tells the commands that hold a subscriber which of its events are still in flight.
+func (s *Source) ReportHeld(ctx context.Context, subscriber string, partitions partition.Set, running []int64) error {
+	p := eventsdb.ReportHeldParams{Subscriber: subscriber, Partitions: int64(partitions), Running: running}
+	return s.session.Run(ctx, "report the running calls", func(ctx context.Context) error {
+		return s.session.Queries.ReportHeld(ctx, p)
+	})
 }
 
 // ErrReset means that [Config.Origin] no longer describes the database, as after a reset or a

@@ -59,6 +59,7 @@ func (ls *Lanes) charge(r *Row, sign int) {
 // passToSettler hands an outcome over. Its row counts until it is settled.
 func (ls *Lanes) passToSettler(o Outcome) {
 	o.Row.settling = true
+	o.Row.MayBeStopped = o.Row.stale && !o.Row.Unwanted
 	ls.account.settling += o.Row.size()
 	ls.toSettler(o)
 }

@@ -91,11 +91,13 @@ type Row struct {
 	Paced bool
 	// MadeRoom is true if the event's start has let a fetch fit into the [Budget] again.
 	MadeRoom bool
+	// MayBeStopped is true if an operator may have stopped the delivery during its call.
+	MayBeStopped bool
 
 	decoded *decoded // cache shared by all copies of the row; nil if there are no copies
 	lanes   *Lanes   // the subscriber's lanes, once they have accepted the row
 	lane    *lane    // nil if the row was skipped or dropped
-	// stale is true if the row was fetched before an erasure: see [Lanes.NoteErasures].
+	// stale is true if the row was fetched before an erasure or a hold: see [Lanes.Outdate].
 	stale bool
 	// settling is true once the row has an outcome.
 	settling bool

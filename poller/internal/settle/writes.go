@@ -63,7 +63,7 @@ func PlanWrites(batch []queue.Outcome, rules Rules) *Writes {
 			w.appendOwedRow(r.ID, "", notOwed, schema.DeadRetryCount, delayOfDead, NoSubscriber(r.EventType))
 		}
 
-		if r.Owed || o.Result.Receipt || !success {
+		if r.Owed || r.MayBeStopped || o.Result.Receipt || !success {
 			w.addOwed(o)
 		}
 	}

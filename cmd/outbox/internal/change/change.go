@@ -91,13 +91,20 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 		if len(s.parts) > 0 && !s.withdraws && (yes || s.dryRun) && !screen.IsTerminal(app.Stdout) {
 			details = ""
 		}
-		notes, err := c.notes(ctx, app, conn, s)
-		if err != nil {
-			return done, err
-		}
+		// With --yes, the notes follow the action, so that they neither delay nor predate it.
 		if yes && !s.dryRun && len(s.parts) > 0 {
-			defer func() { err = errors.Join(err, app.Printf("%s", notes)) }()
+			defer func() {
+				if err == nil {
+					var notes string
+					notes, err = c.notes(ctx, app, conn, s)
+					err = errors.Join(err, app.Printf("%s", notes))
+				}
+			}()
 		} else {
+			notes, err := c.notes(ctx, app, conn, s)
+			if err != nil {
+				return done, err
+			}
 			details += notes
 		}
 
@@ -144,7 +151,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 // writes them to standard error instead, because scripts may parse its output.
 func (c change) notes(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (string, error) {
 	if c.leftOut == nil {
-		return SkippedNote(s.skipped, s.filter), nil
+		return skippedLines(s.skipped, s.filter, c.verb), nil
 	}
 	notes, err := c.leftOut(ctx, conn, s)
 	if s.withdraws {

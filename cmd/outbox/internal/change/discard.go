@@ -30,6 +30,8 @@ subscriber waits for it.
   FILE.ndjson.gz   the same, compressed
   table:S.T        table T in schema S of the same database, which is created if it is missing
 
+Filters and --all skip withdrawn and passed events: give their ids, or --action.
+
 If one of the given ids is not a dead letter, nothing is changed. After an error, the file can
 contain events that were not discarded.`,
 		Example: `  outbox events discard 4711

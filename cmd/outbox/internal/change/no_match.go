@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
@@ -17,7 +16,7 @@ import (
 // events, they also name the command that stops undelivered ones.
 func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool) string {
 	if s.action.Valid {
-		return deletedHint(ctx, conn, s.action.UUID)
+		return "this action stops no such delivery any more. If the archive has deleted its events, see " + manual.URL + "recovery.md#putting-an-event-back\n"
 	}
 	hint, others := events.NoMatchHint(ctx, conn, s.filter, s.states...)
 	if hint == "" {
@@ -28,18 +27,4 @@ func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool
 		hint += "\nto withdraw undelivered events, see `outbox events pass --help`, and its --state"
 	}
 	return hint + "\n"
-}
-
-// deletedHint says how to restore an action's events, if the first of them no longer exists. The
-// result only serves a hint, so a failed search gives none.
-func deletedHint(ctx context.Context, conn *pgx.Conn, action uuid.UUID) string {
-	parts, err := inspect.PartsOfAction(ctx, conn, action)
-	if err != nil || len(parts) == 0 {
-		return ""
-	}
-	found, err := inspect.Read(ctx, conn, []int64{parts[0].Event})
-	if err != nil || len(found) > 0 {
-		return ""
-	}
-	return "events of this action have been deleted: see " + manual.URL + "recovery.md#putting-an-event-back\n"
 }

@@ -1,10 +1,10 @@
 package change
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
@@ -32,7 +32,8 @@ their aggregates.
 It also finds events that are not published yet because another subscriber is behind. They go only
 to the subscribers that have handled them.
 
-Filters skip withdrawn events. To get those back after their discard, give their ids, or --action.
+Filters skip withdrawn and discarded events. To get those back, give their ids, or --action. They go
+only to the subscribers that were stopped, unless --subscriber names another one.
 
 To resend past events in order, use ` + "`outbox subscriber replay`.",
 		Example: `  outbox events resend 4711 --subscriber billing/receipts
@@ -43,24 +44,28 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 		verb:         "resend",
 		supportsWait: true,
 		explain: func(_ context.Context, _ *pgx.Conn, s *selection) (string, error) {
-			return explainResend(s.receivers, s.filter.Subscriber), nil
+			return explainResend(s), nil
 		},
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
+			unbarred, err := actions.Unbar(ctx, conn, s.barred, s.auditRecord())
+			if unbarred > 0 {
+				err = errors.Join(err, app.Printf("replays no longer skip %s\n", screen.Count(len(states.EventIDs(s.barred)), "delivered event")))
+			}
+			if err != nil {
+				return changeResult{}, err
+			}
 			done, err := actions.ResendParts(ctx, conn, s.receivers, s.auditRecord())
 			switch {
 			case done.Parts > 0:
-			case err != nil:
+			case err != nil, unbarred > 0:
 				return changeResult{}, err
 			default:
-				return changeResult{}, app.Printf("no subscriber gets these events, or they are already queued: nothing to do\n")
+				return changeResult{}, app.Printf("%s: nothing to do\n", noReceivers)
 			}
 			var notes string
 			if err == nil {
 				pauses, lookupErr := status.ReceiverPausesOfAction(ctx, conn, done.Action)
-				notes = PauseNotes(app, pauses, lookupErr)
-			}
-			if err == nil && s.filter.Subscriber != "" { // Otherwise no receiver is missing.
-				notes += MissingNote(ctx, app, conn, s.filter.Subscriber)
+				notes = PauseNotes(app, pauses, lookupErr) + IdleNotes(ctx, app, conn, s.receivers...)
 			}
 			printErr := app.Printf("sending %s again\n%s", screen.Count(done.Parts, "event"), notes)
 			return changeResult{done.Parts, done.Action}, errors.Join(err, printErr)
@@ -70,14 +75,23 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 	return cmd
 }
 
-// explainResend names the receivers of a resend. The parameter subscriber is that of --subscriber.
-func explainResend(receivers []states.Part, subscriber string) string {
-	if len(receivers) == 0 {
-		return "No subscriber gets these events, or they are already queued.\n"
+const noReceivers = "no subscriber gets these events: they are already queued, or they were once stopped " +
+	"and no subscriber lacks them any more"
+
+// explainResend names the receivers of a resend.
+func explainResend(s *selection) (text string) {
+	if len(s.barred) > 0 {
+		text = "Replays will no longer skip " + screen.Count(len(states.EventIDs(s.barred)), "delivered event") + ". Those are not sent now.\n"
 	}
-	text := "These subscribers get events again:\n" + countBySubscriber(receivers, "") +
+	switch {
+	case len(s.receivers) == 0:
+		return cmp.Or(text, noReceivers+"\n")
+	case s.action.Valid:
+		return text + "These subscribers get the events that were withdrawn:\n" + countBySubscriber(s.receivers, "")
+	}
+	text = "These subscribers get events again:\n" + countBySubscriber(s.receivers, "") +
 		"Their handlers run again and repeat their writes, even transactional ones.\n"
-	if subscriber == "" {
+	if s.filter.Subscriber == "" {
 		text += "To send to only one subscriber, add --subscriber.\n"
 	}
 	return text
@@ -87,53 +101,28 @@ func explainResend(receivers []states.Part, subscriber string) string {
 // ids, or else those that match filter. It includes events that are unpublished only because
 // another subscriber has not received them.
 func (s *selection) findHandled(ctx context.Context, conn *pgx.Conn, filter inspect.Filter, ids []int64) (parts []states.Part, err error) {
-	byFilter := len(ids) == 0
-	if byFilter {
-		ids, err = actions.FindHandled(ctx, conn, filter)
-	} else {
-		err = checkHandled(ctx, conn, filter.Subscriber, ids)
-	}
-	if err != nil {
-		return nil, err
-	}
-	s.receivers, err = actions.FindReceivers(ctx, conn, ids, filter.Subscriber)
-	if err == nil && byFilter {
-		ids, err = s.narrowResend(ctx, conn, filter, ids)
-	}
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
-		parts = append(parts, states.Part{Event: id})
-	}
-	return parts, err
-}
-
-// narrowResend applies [selection.narrow] to s.receivers, and returns the events that remain.
-func (s *selection) narrowResend(ctx context.Context, conn *pgx.Conn, filter inspect.Filter, ids []int64) (left []int64, err error) {
-	s.receivers, err = s.narrow(ctx, conn, s.receivers)
-	if err != nil {
-		return nil, err
-	}
-	if !s.action.Valid { // Count those that are still dead letters too.
-		filter.State = states.InWithdrawal
-		dead, err := inspect.Find(ctx, conn, filter)
+	if len(ids) == 0 {
+		s.receivers, s.skipped, err = actions.FindRepeats(ctx, conn, filter)
 		if err != nil {
 			return nil, err
 		}
-		if _, err := s.narrow(ctx, conn, dead); err != nil {
-			return nil, err
-		}
+		return wholeEvents(states.EventIDs(s.receivers)), s.noteWithdrawn(ctx, conn, filter)
 	}
+	if err := checkHandled(ctx, conn, filter.Subscriber, ids); err != nil {
+		return nil, err
+	}
+	s.receivers, err = actions.FindReceivers(ctx, conn, ids, filter.Subscriber)
+	if s.dryRun {
+		ids = states.EventIDs(s.receivers)
+	}
+	return wholeEvents(states.SortedUnique(ids)), err
+}
 
-	drops := make(map[int64]bool)
+func wholeEvents(ids []int64) (parts []states.Part) {
 	for _, id := range ids {
-		drops[id] = s.action.Valid
+		parts = append(parts, states.Part{Event: id})
 	}
-	for part := range s.skipped {
-		drops[part.Event] = true
-	}
-	for _, part := range s.receivers {
-		drops[part.Event] = false
-	}
-	return slices.DeleteFunc(ids, func(id int64) bool { return drops[id] }), nil
+	return parts
 }
 
 // checkHandled returns an [*inspect.StateError] for the events that are neither published nor

@@ -58,7 +58,7 @@ If one of the given ids has not failed, nothing is changed.`
 
 	cmd.Long += `
 
-Filters and --all skip withdrawn events. To get those back, give their ids, or --action.
+Filters and --all skip withdrawn and passed events. To get those back, give their ids, or --action.
 
 Without a terminal, the command needs --yes, or it changes nothing and exits with 2. With --wait,
 it exits with 1 if an event fails again or an operator stops it, and with 3 if events are still
@@ -88,7 +88,7 @@ func retry(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (cha
 	}
 	if done.Parts > 0 && err == nil {
 		pauses, lookupErr := status.ReceiverPausesOfAction(ctx, conn, done.Action)
-		text += PauseNotes(app, pauses, lookupErr)
+		text += PauseNotes(app, pauses, lookupErr) + IdleNotes(ctx, app, conn, s.parts...)
 	}
 	printErr := app.Printf("%s", text)
 	return changeResult{done.Parts, done.Action}, errors.Join(err, printErr, workersErr)

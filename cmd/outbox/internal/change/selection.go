@@ -15,7 +15,6 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
@@ -33,7 +32,7 @@ type selection struct {
 	withdraws bool
 	// undelivered lets ids name any undelivered event, unless --state is given.
 	undelivered bool
-	// sends is set for a command that causes deliveries. Its filters skip withdrawn events.
+	// sends is set for a command that causes deliveries.
 	sends bool
 
 	// parts is the result of find. A part is a whole event, or its delivery to one subscriber.
@@ -43,7 +42,9 @@ type selection struct {
 	// receivers holds the deliveries of a resend, whose parts are whole events.
 	receivers []states.Part
 	// skipped holds the matching deliveries that were left out because they are withdrawn.
-	skipped map[states.Part]reasons.Withdrawal
+	skipped inspect.Withdrawals
+	// barred holds the deliveries that a resend with --action only opens to replays again.
+	barred []states.Part
 }
 
 // addActionFlag adds --action, the only filter that gets withdrawn events back.
@@ -80,7 +81,7 @@ func (s *selection) check(cmd *cobra.Command, args []string) (err error) {
 // in none of them.
 func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 	s.countByState = make(map[states.State]int)
-	s.skipped = make(map[states.Part]reasons.Withdrawal)
+	s.skipped = make(inspect.Withdrawals)
 	matched := make(map[int64]bool)
 	var stateErr *inspect.StateError
 	for _, state := range s.states {
@@ -103,6 +104,7 @@ func (s *selection) find(ctx context.Context, conn *pgx.Conn) error {
 		s.countByState[state] = len(parts)
 	}
 
+	s.parts = states.SortedParts(s.parts)
 	if stateErr == nil {
 		return nil
 	}
@@ -134,8 +136,9 @@ func (s *selection) findUndelivered(ctx context.Context, conn *pgx.Conn) (err er
 func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state states.State, ids []int64) ([]states.Part, error) {
 	filter := s.filter
 	filter.State = state
-	filter.IncludeWithdrawn = !s.withdraws
 	switch {
+	case s.action.Valid:
+		return s.findOfAction(ctx, conn, filter)
 	case s.withdraws && state != states.Dead:
 		return inspect.FindUndelivered(ctx, conn, filter, ids...)
 	case state == states.Published:
@@ -144,10 +147,10 @@ func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state states.Sta
 		return inspect.Choose(ctx, conn, ids, state, filter.Subscriber)
 	}
 	parts, err := inspect.Find(ctx, conn, filter)
-	if err != nil || s.withdraws {
+	if err != nil || s.withdraws || state != states.Dead {
 		return parts, err
 	}
-	return s.narrow(ctx, conn, parts)
+	return parts, s.noteWithdrawn(ctx, conn, filter)
 }
 
 // eventIDs returns the event id of each part.
@@ -227,6 +230,8 @@ func stateNoun(state states.State) string {
 		return "dead letter"
 	case states.Retrying:
 		return "failed event"
+	case states.All:
+		return "matching event"
 	}
 	return string(state) + " event"
 }

@@ -3,7 +3,9 @@ package change
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -20,7 +22,7 @@ func stillSent(ctx context.Context, conn *pgx.Conn, s *selection) (text string, 
 	if len(s.ids) > 0 || s.states[0] == states.InReplay {
 		return "", nil
 	}
-	for _, note := range []func(context.Context, *pgx.Conn, *selection) (string, error){otherStatesNote, deadLettersNote, scheduledNote} {
+	for _, note := range []func(context.Context, *pgx.Conn, *selection) (string, error){otherStatesNote, deadLettersNote, scheduledNote, deliveredNote} {
 		line, err := note(ctx, conn, s)
 		if err != nil {
 			return "", err
@@ -33,7 +35,7 @@ func stillSent(ctx context.Context, conn *pgx.Conn, s *selection) (text string, 
 // otherStatesNote names the other states in which undelivered events match.
 func otherStatesNote(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
 	chosen := s.states[0]
-	if chosen == states.Unpublished {
+	if chosen == states.Unpublished || chosen == states.All {
 		return "", nil
 	}
 	var others []states.State
@@ -48,7 +50,10 @@ func otherStatesNote(ctx context.Context, conn *pgx.Conn, s *selection) (string,
 		if found && chosen == states.Waiting && state == states.Pending { // Pending includes Waiting.
 			var pending []states.Part
 			pending, err = inspect.FindUndelivered(ctx, conn, f)
-			found = len(pending) > len(s.parts)
+			found = slices.ContainsFunc(pending, func(part states.Part) bool {
+				_, selected := slices.BinarySearchFunc(s.parts, part, states.CompareParts)
+				return !selected
+			})
 		}
 		if err != nil {
 			return "", err
@@ -65,7 +70,7 @@ func otherStatesNote(ctx context.Context, conn *pgx.Conn, s *selection) (string,
 
 // deadLettersNote counts the ordinary dead letters that match a withdrawal.
 func deadLettersNote(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
-	if !s.withdraws || s.states[0] == states.Dead {
+	if !s.withdraws || s.states[0] == states.Dead || s.states[0] == states.All {
 		return "", nil
 	}
 	f := s.filter
@@ -80,6 +85,33 @@ func deadLettersNote(ctx context.Context, conn *pgx.Conn, s *selection) (string,
 		return "", err
 	}
 	return fmt.Sprintf("A retry would still send %s: --state dead withdraws those.\n", screen.Count(len(dead), "matching dead letter")), nil
+}
+
+// deliveredNote names the matches of a withdrawal that subscribers have already received.
+func deliveredNote(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
+	if !s.withdraws || s.states[0] == states.All || s.filter.ErrorContains != "" {
+		return "", nil
+	}
+	parts, complete, err := inspect.FindDelivered(ctx, conn, s.filter, len(s.parts))
+	if err != nil || len(parts) == 0 {
+		return "", err
+	}
+	idsOf := make(map[string][]int64)
+	for _, part := range states.SortedParts(parts) {
+		idsOf[part.Subscriber] = append(idsOf[part.Subscriber], part.Event)
+	}
+	n := states.Number{N: int64(len(states.EventIDs(parts))), AtLeast: !complete}
+	text := "Already delivered: " + n.Of("matching event") + ". A replay would send them again: --state all prevents that.\n"
+	for _, name := range slices.Sorted(maps.Keys(idsOf)) {
+		const limit = 10
+		ids := idsOf[name]
+		list := strings.Trim(fmt.Sprint(ids[:min(limit, len(ids))]), "[]")
+		if len(ids) > limit {
+			list += " …"
+		}
+		text += fmt.Sprintf("  %s got %s: %s\n", words.Clean(name), screen.Count(len(ids), "event"), list)
+	}
+	return text, nil
 }
 
 // maxNamedKeys limits the keys in the command that cancels scheduled events.

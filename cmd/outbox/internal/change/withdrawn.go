@@ -8,78 +8,94 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
+
 	"github.com/jackc/pgx/v5"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
-	"github.com/outbox/outbox/internal/group/reasons"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
-// narrow returns those of the deliveries that a filter has found to which the command applies. With
-// --action, those are the deliveries of that action. Otherwise a command that sends events skips
-// the withdrawn ones. It adds the withdrawn deliveries that it leaves out to s.skipped.
-func (s *selection) narrow(ctx context.Context, conn *pgx.Conn, found []states.Part) ([]states.Part, error) {
-	if s.action.Valid {
-		return s.narrowToAction(ctx, conn, found)
+// maxSkipped is the number of skipped events at which a command stops counting them.
+const maxSkipped = 10_000
+
+// noteWithdrawn adds the withdrawn dead letters that match f to s.skipped.
+func (s *selection) noteWithdrawn(ctx context.Context, conn *pgx.Conn, f inspect.Filter) error {
+	f.State = states.InWithdrawal
+	parts, err := inspect.FindOldest(ctx, conn, f, maxSkipped)
+	if err != nil {
+		return err
 	}
-	if !s.sends {
-		return found, nil
-	}
-	withdrawn, err := inspect.FindWithdrawals(ctx, conn, found)
+	withdrawn, err := inspect.FindWithdrawals(ctx, conn, parts)
 	maps.Copy(s.skipped, withdrawn)
-	return slices.DeleteFunc(found, func(part states.Part) bool { return hasKey(withdrawn, part) }), err
+	return err
 }
 
-func (s *selection) narrowToAction(ctx context.Context, conn *pgx.Conn, found []states.Part) ([]states.Part, error) {
-	changed, err := inspect.PartsOfAction(ctx, conn, s.action.UUID)
-	if err != nil {
-		return nil, err
-	}
-	withdrawn, err := inspect.FindWithdrawals(ctx, conn, changed)
-	if err != nil {
-		return nil, err
-	}
+// ReplayNote is [skippedLines] for the deliveries that a replay skips.
+func ReplayNote(ctx context.Context, conn *pgx.Conn, subscriber string, skipped []states.Part) (string, error) {
+	withdrawn, err := inspect.FindWithdrawals(ctx, conn, skipped[:min(maxSkipped, len(skipped))])
+	return skippedLines(withdrawn, inspect.Filter{Subscriber: subscriber}, "replay"), err
+}
 
-	// A retry gets the dead letters back, and a resend the others. Each names what it leaves.
-	resends := s.states[0] == states.Published
-	selected := make(map[states.Part]bool, len(changed))
-	for _, part := range changed {
-		selected[part] = !resends || hasKey(withdrawn, part)
+// findOfAction returns the deliveries in f.State that s.action has stopped. A retry gets the dead
+// letters back, and a resend the others. Each adds what it leaves to s.skipped.
+func (s *selection) findOfAction(ctx context.Context, conn *pgx.Conn, f inspect.Filter) (parts []states.Part, err error) {
+	if f.State == states.Retrying {
+		return nil, nil
 	}
-	isFound := make(map[states.Part]bool, len(found))
-	for _, part := range found {
-		isFound[part] = true
+	stopped, err := inspect.FindStopped(ctx, conn, s.action.UUID, f)
+	if err != nil {
+		return nil, err
 	}
-	for part, w := range withdrawn {
-		ofSubscriber := s.filter.Subscriber == "" || s.filter.Subscriber == part.Subscriber
-		if s.sends && ofSubscriber && w.DeadLetter == resends && !isFound[part] {
+	resends := f.State == states.Published
+	for part, w := range stopped {
+		switch {
+		case w.Barred && !w.DeadLetter:
+			if resends {
+				s.barred = append(s.barred, part)
+			}
+		case w.DeadLetter != resends:
+			parts = append(parts, part)
+		case s.sends:
 			s.skipped[part] = w
 		}
 	}
-	return slices.DeleteFunc(found, func(part states.Part) bool { return !selected[part] }), nil
+	if !resends {
+		return parts, nil
+	}
+
+	receivers, err := actions.FindReceivers(ctx, conn, states.EventIDs(parts), "")
+	s.receivers = slices.DeleteFunc(receivers, func(part states.Part) bool {
+		isStopped := stopped[part].Discarded || stopped[states.Part{Event: part.Event}].Action != uuid.Nil
+		return !isStopped || f.Subscriber != "" && f.Subscriber != part.Subscriber
+	})
+	return wholeEvents(states.EventIDs(slices.Concat(s.receivers, s.barred))), err
 }
 
-func hasKey[K comparable, V any](m map[K]V, key K) bool {
-	_, has := m[key]
-	return has
-}
-
-// SkippedNote returns the lines that count skipped deliveries, with the commands that send them. f
-// is the filter of the command that has skipped them.
-func SkippedNote(skipped map[states.Part]reasons.Withdrawal, f inspect.Filter) string {
+// skippedLines returns the lines that count skipped deliveries, with the commands that send them. f
+// and verb describe the command that has skipped them.
+func skippedLines(skipped inspect.Withdrawals, f inspect.Filter, verb string) string {
 	if len(skipped) == 0 {
 		return ""
 	}
 	counts := make(map[string]int)
 	for _, w := range skipped {
 		command := "outbox dead retry"
-		if !w.DeadLetter {
+		switch {
+		case verb == "discard":
+			command = "outbox dead discard"
+		case !w.DeadLetter:
 			command = "outbox events resend"
 		}
 		command += " --action " + w.Action.String() + words.Flag("type", f.EventType) +
 			words.Flag("aggregate", f.Aggregate()) + words.Flag("subscriber", f.Subscriber)
+		command = "`" + command + "`"
+		if w.Barred && !w.DeadLetter {
+			command += ", and then this command again"
+		}
 		counts[command]++
 	}
 	commands := slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
@@ -88,9 +104,9 @@ func SkippedNote(skipped map[states.Part]reasons.Withdrawal, f inspect.Filter) s
 
 	const limit = 5
 	var b strings.Builder
-	fmt.Fprintf(&b, "skipping %s; to include them:\n", screen.Count(len(skipped), "withdrawn event"))
+	fmt.Fprintf(&b, "skipping %s; to include them:\n", states.Number{N: int64(len(skipped)), AtLeast: len(skipped) >= maxSkipped}.Of("withdrawn event"))
 	for _, command := range commands[:min(limit, len(commands))] {
-		fmt.Fprintf(&b, "  %s: `%s`\n", screen.Count(counts[command], "event"), words.Clean(command))
+		fmt.Fprintf(&b, "  %s: %s\n", screen.Count(counts[command], "event"), words.Clean(command))
 	}
 	if more := len(commands) - limit; more > 0 {
 		fmt.Fprintf(&b, "  and %s\n", screen.Count(more, "more withdrawal"))

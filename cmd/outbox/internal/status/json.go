@@ -93,6 +93,7 @@ func (s *statusReport) MarshalJSON() ([]byte, error) {
 			"started":           sub.Started,
 			"name":              sub.Name,
 			"paused_at":         sub.PausedAt,
+			"held_until":        sub.HeldUntil,
 			"away_since":        sub.AwaySince,
 			"rate_limit":        sub.RateLimit,
 			"rate_limit_status": sub.RateLimitStatus,

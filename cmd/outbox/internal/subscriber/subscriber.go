@@ -21,7 +21,6 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/actions"
-	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/status"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
@@ -71,11 +70,11 @@ subscriber and then resume it.`,
 	})
 }
 
-// delayNotes says why the subscriber gets no events now, if its receiver has requested a pause or
-// if it is missing.
+// delayNotes says why the subscriber gets no events now, if its receiver has requested a pause, or
+// if it is paused or missing.
 func delayNotes(ctx context.Context, app *cli.App, conn *pgx.Conn, name string) string {
 	pauses, err := status.FindReceiverPauses(ctx, conn, states.Part{Subscriber: name})
-	return change.PauseNotes(app, pauses, err) + change.MissingNote(ctx, app, conn, name)
+	return change.PauseNotes(app, pauses, err) + change.IdleNotes(ctx, app, conn, states.Part{Subscriber: name})
 }
 
 // NewCommand returns `outbox subscriber`.
@@ -104,13 +103,13 @@ backfill a new subscriber.
 --since selects by occurred_at: each aggregate is replayed from its first event that occurred since
 then. A backdated event, or an old one that the inbox has just received, can therefore be left out.
 
-Other subscribers are not affected. Dead letters stay as they are, and withdrawn events are skipped.
+Other subscribers are not affected. Dead letters and withdrawn or discarded events are skipped.
 Archived events cannot be replayed. Handlers run again, even those that use
 ` + "`outbox.TypedTx`" + `, so their effects repeat. The command asks first, and needs --yes
 without a terminal.
 
-Events that are published during the replay can arrive before the replayed ones, and are then
-delivered again. The replay takes turns with the new events of other aggregates.
+The command holds the subscriber, and waits up to 10 seconds for its running calls. An event that
+the subscriber has yet to handle arrives once, after the replayed ones of its aggregate.
 
 To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBSCRIBER`.",
 		Example: `  outbox subscriber replay billing/analytics --since 7d --dry-run
@@ -118,13 +117,8 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
   outbox subscriber replay billing/analytics --since 2026-12-01`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, _ string) error {
 		options := actions.ReplayOptions{Since: since.Time, DryRun: dryRun, By: cli.Operator()}
-		skipped, err := actions.SkippedByReplay(ctx, conn, name, since.Time)
-		if err != nil {
-			return err
-		}
-		note := change.SkippedNote(skipped, inspect.Filter{Subscriber: name})
 		if !dryRun && !yes {
-			confirmed, err := confirmReplay(ctx, app, conn, name, options, note)
+			confirmed, err := confirmReplay(ctx, app, conn, name, options)
 			if !confirmed {
 				return err
 			}
@@ -133,6 +127,8 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 		if err != nil && done.Events == 0 {
 			return err
 		}
+		note, noteErr := change.ReplayNote(ctx, conn, name, done.Skipped)
+		note += change.OutlastingNote(actions.Outlasting{Calls: done.Running})
 		if err == nil && done.Events > 0 {
 			note += delayNotes(ctx, app, conn, name)
 		}
@@ -140,7 +136,7 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 		if dryRun {
 			verb = "would get"
 		}
-		return errors.Join(err, app.Printf("%s %s %s of %s again\n%s",
+		return errors.Join(err, noteErr, app.Printf("%s %s %s of %s again\n%s",
 			words.Clean(name), verb, screen.Count(done.Events, "event"), screen.Count(done.Aggregates, "aggregate"), note))
 	})
 
@@ -159,13 +155,16 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 	return cmd
 }
 
-// confirmReplay reports whether a replay may go ahead. If it has any events, the user must confirm,
-// and sees note first.
-func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o actions.ReplayOptions, note string) (bool, error) {
+// confirmReplay reports whether a replay may go ahead. If it has any events, the user must confirm.
+func confirmReplay(ctx context.Context, app *cli.App, conn *pgx.Conn, name string, o actions.ReplayOptions) (bool, error) {
 	o.DryRun = true
 	planned, err := replay(ctx, app, conn, name, o)
 	if err != nil || planned.Events == 0 {
 		return err == nil, err
+	}
+	note, err := change.ReplayNote(ctx, conn, name, planned.Skipped)
+	if err != nil {
+		return false, err
 	}
 	question := fmt.Sprintf("The handler runs again, so its effects repeat, even with TypedTx. Replay %s to %s?",
 		screen.Count(planned.Events, "event"), words.Clean(name))

@@ -79,7 +79,7 @@ func FailuresFirst(problems []Problem) []Problem {
 	rank := func(p Problem) int {
 		switch p.Kind {
 		case status.ProblemPaused, status.ProblemStarting, status.ProblemStopping, status.ProblemAwaited, status.ProblemDegraded,
-			status.ProblemWithdrawn, status.ProblemReplaying:
+			status.ProblemHold, status.ProblemWithdrawn, status.ProblemReplaying:
 			return 1
 		}
 		return 0

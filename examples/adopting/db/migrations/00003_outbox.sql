@@ -1051,6 +1051,7 @@ CREATE TABLE events.outbox_mark (
                 REFERENCES events.outbox_subscriber (name) ON UPDATE CASCADE ON DELETE CASCADE,
     block       BIGINT NOT NULL,     -- id >> 10
     bits        BIT(1024) NOT NULL,  -- at id & 1023
+    served      BIT(1024),           -- the events that it has received through an owed row
     PRIMARY KEY (subscriber, block)
 ) WITH (fillfactor = 50);
 
@@ -1063,6 +1064,7 @@ CREATE TABLE events.outbox_owed (
     retry_count     INTEGER NOT NULL DEFAULT 0,
     last_error      TEXT,
     next_retry_at   TIMESTAMPTZ NOT NULL DEFAULT NOW(),  -- infinity: a dead letter
+    request         UUID,              -- the replay or resend; NULL for a first delivery
     PRIMARY KEY (outbox_id, subscriber)
 );
 
@@ -1099,7 +1101,7 @@ BEGIN
               AND e.event_type LIKE ANY (s.patterns))
         THEN NEW END;
     END IF;
-    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at INTO plain
+    SELECT w.ctid AS place, w.retry_count, w.last_error, w.next_retry_at, w.request INTO plain
     FROM events.outbox_owed w
     WHERE w.outbox_id = ANY (ARRAY[NEW.outbox_id]) AND w.subscriber || '' = NEW.subscriber
       AND NOT w.onward
@@ -1111,6 +1113,7 @@ BEGIN
         NEW.retry_count := plain.retry_count;
         NEW.last_error := plain.last_error;
         NEW.next_retry_at := plain.next_retry_at;
+        NEW.request := CASE WHEN plain.request IS NOT NULL THEN NEW.request END;
     END IF;
     RETURN NEW;
 END
@@ -1241,6 +1244,7 @@ AS $$
 DECLARE
     r RECORD;
     owed TID[];
+    stopped TID[];
 BEGIN
     IF cardinality(owed_ids) > 0 THEN -- a failure, or the end of one, changes the mirror
         PERFORM FROM events.outbox e
@@ -1282,14 +1286,33 @@ BEGIN
                               ORDER BY w.outbox_id FOR UPDATE)
                       FROM unnest(owed_ids, subscribers) o (id, name));
 
+        IF EXISTS (SELECT FROM events.outbox_stopped t WHERE t.outbox_id = ANY (owed_ids)) THEN
+            WITH barred AS (
+                UPDATE events.outbox_stopped t SET state = 'barred'
+                FROM unnest(owed_ids, subscribers, owed, delays_us) o (id, name, place, delay_us)
+                WHERE t.outbox_id = ANY (owed_ids) AND t.outbox_id = o.id AND t.subscriber = o.name
+                  AND o.delay_us = -2 AND t.state IN ('dead', 'discarded')
+                RETURNING o.place)
+            SELECT array_agg(b.place) INTO stopped FROM barred b;
+        END IF;
+
         IF cardinality(array_remove(owed, NULL)) > 0 THEN
-            DELETE FROM events.outbox_owed w
-            USING unnest(owed, old_counts, delays_us) o (place, old_count, delay_us)
-            WHERE w.ctid = o.place AND o.delay_us = -2
-              AND (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
-              AND (o.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
-                  SELECT FROM events.outbox_receipt c
-                  WHERE c.outbox_id = w.outbox_id AND c.subscriber = w.subscriber OFFSET 0));
+            WITH done AS (
+                DELETE FROM events.outbox_owed w
+                USING unnest(owed, old_counts, delays_us) o (place, old_count, delay_us)
+                WHERE w.ctid = o.place AND o.delay_us = -2 AND (o.place = ANY (stopped)
+                    OR (w.next_retry_at = 'infinity') IS FALSE AND NOT w.onward
+                    AND (o.old_count BETWEEN 0 AND w.retry_count OR EXISTS (
+                        SELECT FROM events.outbox_receipt c
+                        WHERE c.outbox_id = w.outbox_id AND c.subscriber = w.subscriber OFFSET 0)))
+                RETURNING w.subscriber, w.outbox_id)
+            UPDATE events.outbox_mark m SET served = COALESCE(m.served | b.bits, b.bits)
+            FROM (SELECT g.bits, (SELECT k.ctid FROM events.outbox_mark k
+                                  WHERE k.subscriber = g.subscriber AND k.block = g.block) AS place
+                  FROM (SELECT d.subscriber, d.outbox_id >> 10 AS block,
+                               bit_or(set_bit(0::bit(1024), (d.outbox_id & 1023)::int, 1)) AS bits
+                        FROM done d GROUP BY 1, 2) g OFFSET 0) b
+            WHERE m.ctid = b.place;
         END IF;
 
         IF -2 <> ANY (delays_us) THEN
@@ -1622,6 +1645,61 @@ BEGIN
         BEGIN
             EXECUTE $outbox_sql$
 SET LOCAL lock_timeout = '1s';
+-- db/schema/07_stops.sql
+CREATE TABLE events.outbox_stopped (
+    outbox_id   BIGINT NOT NULL,
+    subscriber  TEXT NOT NULL,
+    state       TEXT NOT NULL,
+    action      UUID NOT NULL,  -- in outbox_action
+    PRIMARY KEY (outbox_id, subscriber)
+);
+
+CREATE INDEX outbox_stopped_action_idx
+ON events.outbox_stopped (action);
+
+CREATE FUNCTION events.outbox_stop(subscriber_name TEXT, event_id BIGINT)
+RETURNS TABLE (state TEXT, action UUID)
+LANGUAGE sql STABLE
+AS $$
+    SELECT own.state, own.action
+    FROM (SELECT t.state, t.action FROM events.outbox_stopped t
+          WHERE t.outbox_id = ANY (ARRAY[event_id]) AND t.subscriber || '' IN (subscriber_name, '')
+          ORDER BY t.outbox_id DESC, t.subscriber DESC LIMIT 1) own
+    WHERE own.state <> 'spared'
+$$;
+
+CREATE TABLE events.outbox_hold (
+    id          UUID NOT NULL,
+    subscriber  TEXT NOT NULL,
+    expires_at  TIMESTAMPTZ NOT NULL,
+    noticed     BIGINT NOT NULL DEFAULT 0,        -- the partitions whose workers have seen the hold
+    running     BIGINT[] NOT NULL DEFAULT '{}',   -- the events that they have in flight
+    PRIMARY KEY (id, subscriber)
+);
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 10';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 10' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
 -- db/schema/08_checkpoints.sql
 CREATE FUNCTION events.outbox_checkpoint(subscriber_name TEXT) RETURNS INT8MULTIRANGE
 LANGUAGE plpgsql STABLE
@@ -1773,7 +1851,7 @@ BEGIN
     advanced := FOUND AND remaining <> stored.checkpoint;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 10';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 11';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1790,7 +1868,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 10' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 11' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1982,7 +2060,7 @@ AFTER INSERT OR UPDATE OF name, types, missing_since, registration OR DELETE
 ON events.outbox_subscriber
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_end_registration();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 11';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 12';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1999,7 +2077,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 11' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 12' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2106,7 +2184,7 @@ BEGIN
                   FROM unnest(NEW.ids) u (id) GROUP BY 1) g
             ORDER BY 1, 2
         LOOP
-            UPDATE events.outbox_mark m SET bits = m.bits & ~b.bits
+            UPDATE events.outbox_mark m SET bits = m.bits & ~b.bits, served = m.served & ~b.bits
             WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits & b.bits) > 0;
             DELETE FROM events.outbox_mark m
             WHERE m.subscriber = b.name AND m.block = b.block AND bit_count(m.bits) = 0;
@@ -2120,6 +2198,7 @@ BEGIN
     IF TG_OP = 'TRUNCATE' THEN
         DELETE FROM events.outbox_mark;
         DELETE FROM events.outbox_receipt;
+        DELETE FROM events.outbox_stopped;
         RETURN NULL;
     END IF;
     IF EXISTS (SELECT FROM events.outbox_mark) THEN
@@ -2130,6 +2209,7 @@ BEGIN
     IF EXISTS (SELECT FROM events.outbox_receipt) THEN
         DELETE FROM events.outbox_receipt r WHERE r.outbox_id = ANY (ARRAY(SELECT id FROM gone));
     END IF;
+    DELETE FROM events.outbox_stopped t WHERE t.outbox_id = ANY (ARRAY(SELECT id FROM gone));
     RETURN NULL;
 END
 $$;
@@ -2151,7 +2231,7 @@ AFTER INSERT ON events.outbox_deleted
 DEFERRABLE INITIALLY DEFERRED
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_clear_marks();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 12';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 13';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2168,7 +2248,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 12' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 13' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2212,7 +2292,7 @@ WHEN (NEW.event_type <> OLD.event_type
       AND (NEW.aggregate_type <> OLD.aggregate_type OR NEW.aggregate_id <> OLD.aggregate_id))
 EXECUTE FUNCTION events.outbox_refuse_key();
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 13';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 14';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2349,7 +2429,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 13' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 14' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2436,40 +2516,6 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_move_due() FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 14';
-$outbox_sql$;
-            RETURN;
-        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-            IF try = 10 THEN
-                RAISE;
-            END IF;
-        END;
-        PERFORM pg_catalog.pg_sleep(2);
-    END LOOP;
-END
-$outbox_step$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-DO $outbox_step$
-BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 14' THEN
-        RETURN;
-    END IF;
-    FOR try IN 1..10 LOOP
-        BEGIN
-            EXECUTE $outbox_sql$
-SET LOCAL lock_timeout = '1s';
--- db/schema/12_inbox.sql
-CREATE TABLE events.outbox_received (
-    source       TEXT NOT NULL,
-    id           TEXT NOT NULL,
-    received_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
-    PRIMARY KEY (source, id)
-);
-
-CREATE INDEX outbox_received_at_idx
-ON events.outbox_received (received_at);
 COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 15';
 $outbox_sql$;
             RETURN;
@@ -2488,6 +2534,40 @@ $outbox_step$;
 DO $outbox_step$
 BEGIN
     IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 15' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
+-- db/schema/12_inbox.sql
+CREATE TABLE events.outbox_received (
+    source       TEXT NOT NULL,
+    id           TEXT NOT NULL,
+    received_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
+    PRIMARY KEY (source, id)
+);
+
+CREATE INDEX outbox_received_at_idx
+ON events.outbox_received (received_at);
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 16';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 16' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2531,6 +2611,7 @@ CREATE TABLE events.outbox_action (
     outbox_ids      BIGINT[] NOT NULL,
     subscribers     TEXT[] NOT NULL,  -- one for each id; empty for the whole event
     replayed_since  TIMESTAMPTZ,      -- where a replay began; only in a finished replay's last row
+    stored          BOOLEAN NOT NULL DEFAULT false,  -- false: see migrations/convert.go
     PRIMARY KEY (id, done_at)
 );
 
@@ -2597,7 +2678,7 @@ AS $$
     WHERE (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 16';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 17';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2626,7 +2707,7 @@ FROM events.outbox_failed();
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 16' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 17' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2701,12 +2782,11 @@ BEGIN
             searched * int8multirange(int8range(LEAST(reached, newest), newest, '(]'));
     END IF;
 
-    -- An onward row asks for later events of whatever types the subscriber has when it is expanded.
     SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]'))
-                    FILTER (WHERE NOT w.onward), '{}'),
-           CASE WHEN count(*) = most OR bool_or(w.onward) THEN '{(,)}' ELSE '{}' END::int8multirange
+                    FILTER (WHERE w.request IS NULL), '{}'),
+           CASE WHEN count(*) = most THEN '{(,)}' ELSE '{}' END::int8multirange
     INTO owed_ids, maybe_owed_ids
-    FROM (SELECT o.outbox_id, o.onward FROM events.outbox_owed o
+    FROM (SELECT o.outbox_id, o.request FROM events.outbox_owed o
           WHERE o.subscriber = s.name ORDER BY o.next_retry_at LIMIT most) w;
 
     SELECT COALESCE(range_agg(int8range(w.outbox_id, NULLIF(w.outbox_id, highest), '[]')), '{}'),
@@ -2813,7 +2893,7 @@ CREATE TRIGGER outbox_restart_subscriptions
 AFTER TRUNCATE ON events.outbox_attempt
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_track_subscriptions();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 17';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 18';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2830,7 +2910,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 17' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 18' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2971,7 +3051,7 @@ WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> '
            @> '{id, event, kept_at, kept_by}');
 
 SELECT events.outbox_drop_statistics('events.outbox');
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 18';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 19';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2988,7 +3068,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 18' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 19' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3019,7 +3099,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 19';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 20';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3036,7 +3116,54 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 19' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 20' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
+-- db/schema/16_earlier_release.sql
+CREATE FUNCTION events.outbox_assign_request() RETURNS TRIGGER
+LANGUAGE plpgsql STABLE SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+BEGIN
+    IF TG_RELID = to_regclass('events.outbox_owed') THEN
+        NEW.request := COALESCE((
+            SELECT w.request FROM events.outbox_owed w
+            WHERE w.subscriber = ANY (ARRAY[NEW.subscriber]) AND w.onward
+              AND isfinite(w.next_retry_at)
+            ORDER BY w.subscriber, w.outbox_id LIMIT 1), md5(now()::text)::uuid);
+    END IF;
+    RETURN NEW;
+END
+$$;
+REVOKE ALL ON FUNCTION events.outbox_assign_request() FROM PUBLIC;
+
+CREATE TRIGGER outbox_assign_request
+BEFORE INSERT ON events.outbox_owed
+FOR EACH ROW
+WHEN (NEW.request IS NULL AND NEW.last_error IS NULL AND current_query() ~ 'name: ExpandOnward')
+EXECUTE FUNCTION events.outbox_assign_request();
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 21';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 21' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3048,7 +3175,7 @@ DO $$
 DECLARE
     readers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION events.outbox_ranges, '
         || 'events.outbox_bit, events.outbox_checkpoint, events.outbox_backlog, '
-        || 'events.outbox_failed';
+        || 'events.outbox_failed, events.outbox_stop';
     workers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION events.outbox_blockers, '
         || 'events.outbox_scan, events.outbox_advance, events.outbox_fence';
     schedulers_functions CONSTANT TEXT := 'EXECUTE ON FUNCTION
@@ -3118,7 +3245,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 20';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 22';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3135,7 +3262,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 20' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 22' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3180,6 +3307,7 @@ DECLARE
         events.outbox_replica,
         events.outbox_subscription,
         events.outbox_failures,
+        events.outbox_stopped, events.outbox_hold,
         events.outbox_committing, events.outbox_moved, events.outbox_endpoint
     }'::text[]) name WHERE pg_catalog.to_regclass(name) IS NOT NULL);
     names TEXT;
@@ -3400,6 +3528,7 @@ DROP FUNCTION IF EXISTS events.outbox_schema_version();
 DROP FUNCTION IF EXISTS events.outbox_sequence(outbox regclass);
 DROP FUNCTION IF EXISTS events.outbox_set_notify(mode text);
 DROP FUNCTION IF EXISTS events.outbox_settle(first_ids bigint[], last_ids bigint[], identities bytea, server timestamp with time zone, mark_subscribers text[], mark_blocks bigint[], mark_bits text[], owed_ids bigint[], subscribers text[], old_counts integer[], new_counts integer[], delays_us bigint[], errors text[]);
+DROP FUNCTION IF EXISTS events.outbox_stop(subscriber_name text, event_id bigint);
 DROP FUNCTION IF EXISTS events.outbox_take_turn();
 DROP FUNCTION IF EXISTS events.outbox_unmarked(subscriber_name text, from_id bigint, to_id bigint, most integer);
 DROP FUNCTION IF EXISTS events.publish(aggregate_type anycompatible, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb, lock_aggregate boolean);
@@ -3416,6 +3545,7 @@ DROP TABLE
     events.outbox_discarded,
     events.outbox_endpoint,
     events.outbox_group,
+    events.outbox_hold,
     events.outbox_mark,
     events.outbox_minute,
     events.outbox_period,
@@ -3423,6 +3553,7 @@ DROP TABLE
     events.outbox_received,
     events.outbox_replica,
     events.outbox_scheduled,
+    events.outbox_stopped,
     events.outbox_subscriber,
     events.outbox_subscription,
     events.outbox_type;
@@ -3449,6 +3580,7 @@ END
 $$;
 DROP TABLE events.outbox_meta, events.outbox_committing, events.outbox_moved;
 DROP FUNCTION IF EXISTS events.outbox_announce_retry();
+DROP FUNCTION IF EXISTS events.outbox_assign_request();
 DROP FUNCTION IF EXISTS events.outbox_check_owed();
 DROP FUNCTION IF EXISTS events.outbox_clear_marks();
 DROP FUNCTION IF EXISTS events.outbox_end_registration();

@@ -12,12 +12,12 @@
 //
 //  1. Only an id or its action gets a withdrawn delivery back, before and after its discard.
 //  2. A withdrawal stops every match that would still be sent, except for scheduled events.
-//  3. Ending a replay or resend takes no first delivery, and leaves no dead letter except those of
-//     the subscriber's earlier requests.
+//  3. Ending a replay or resend takes no first delivery, and leaves no dead letter.
 //  4. inspect.Show and inspect.Follow report a delivery only if a handler has booked the event.
-//  5. A rename or move changes none of this.
+//  5. An action waits for the running calls. A replay repeats no event that was published since.
+//  6. A rename or move changes none of this.
 //
-// A replica that may have fetched a delivery before its withdrawal may still book it, but only
+// A frozen replica, for which no action can wait, may still book a withdrawn delivery, but only
 // once. The model also accepts both outcomes if a withdrawn delivery merges with another kind, or
 // if a newcomer gains a type that the withdrawn subscriber no longer has.
 //

@@ -25,6 +25,6 @@ const (
 	errEscaped   fault = "a withdrawal has missed a delivery"
 	errTaken     fault = "an action has stopped the wrong delivery"
 	errLeftover  fault = "an ended replay has left a dead letter"
-	errParts     fault = "inspect.PartsOfAction is wrong"
+	errParts     fault = "inspect.FindStopped is wrong"
 	errFollow    fault = "inspect.Follow is wrong"
 )

@@ -38,7 +38,7 @@ func withActions(h history, seed uint64, without []string) history {
 // act adds an action on a type or a subscriber. It undoes only what the history has done.
 func (g *generator) act(t eventType, name string) {
 	has := func(v verb) bool { return slices.ContainsFunc(g.steps, func(s step) bool { return s.verb == v }) }
-	switch n := g.IntN(12); {
+	switch n := g.IntN(14); {
 	case n < 4 && has(withdraw):
 		g.steps = append(g.steps, parseStep(pick(g, "discard", "discard", "retry-all", "restore", "restore id")))
 	case n < 6 && (has(replay) || has(resend)) && g.oneIn(2):
@@ -50,6 +50,9 @@ func (g *generator) act(t eventType, name string) {
 		g.add(pick(g, publish, publish, fail), t, g.aggregate())
 		g.add(withdraw, t, pick(g, "", "", name))
 	case n < 11:
+		if g.oneIn(5) {
+			g.add(bar, t)
+		}
 		if g.oneIn(3) {
 			g.add(relapse, pick(g, "", reject))
 		}
@@ -58,6 +61,8 @@ func (g *generator) act(t eventType, name string) {
 		} else {
 			g.add(resend, t, name)
 		}
+	case n < 13:
+		g.add(race, pick(g, replay, withdraw), t, g.aggregate(), name)
 	default:
 		g.add(mature)
 		g.add(schedule, t, g.aggregate())

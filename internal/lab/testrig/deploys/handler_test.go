@@ -37,6 +37,8 @@ type trap struct {
 	place  place
 	opened chan struct{}
 	caught atomic.Int32
+	// subscriber limits a trap at withinCall to one subscriber, unless it is empty.
+	subscriber string
 }
 
 func (t *trap) catches(e *outbox.Event, p place) bool {
@@ -73,7 +75,9 @@ func (r *replica) handler(name string) outbox.Handler {
 			}
 		}
 		trap.pass(e, beforeCommit)
-		trap.pass(e, withinCall)
+		if trap != nil && (trap.subscriber == "" || trap.subscriber == name) {
+			trap.pass(e, withinCall)
+		}
 		return err
 	}
 	if r.number%3 == 0 {

@@ -56,7 +56,9 @@ const (
 	relapse  verb = "relapse"  // [reject]: let the handlers fail or reject all booked events
 
 	withdraw  verb = "withdraw"   // TYPE [SUBSCRIBER]: withdraw the unpublished events
-	giveUp    verb = "give-up"    // TYPE: actions.PassUndelivered, if no replica runs
+	race      verb = "race"       // replay|withdraw TYPE AGGREGATE SUBSCRIBER: act during a slow call
+	giveUp    verb = "give-up"    // TYPE: like withdraw, with actions.Pass
+	bar       verb = "bar"        // TYPE: keep the delivered events from replays
 	discard   verb = "discard"    // discard the withdrawn deliveries, by action
 	restore   verb = "restore"    // [id]: retry, and get the withdrawn deliveries back by action or id
 	retryAll  verb = "retry-all"  // retry, and retry all other dead letters by filter

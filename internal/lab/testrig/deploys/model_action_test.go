@@ -12,16 +12,13 @@ type withdrawal struct {
 	duty      duty // of the debt
 	first     bool // of the debt
 	discarded bool
-	callers   set[*replica] // the replicas that may have fetched the delivery, and may still book it
+	callers   set[*replica] // the frozen replicas, which may still book it
 }
 
 // repeat is a delivery that a replay or resend has requested.
 type repeat struct {
 	duty  duty
 	times int // how many bookings it allows
-	// outdated is true if the subscriber has had another request since. admin.InReplay then no
-	// longer selects the delivery's dead letter.
-	outdated bool
 }
 
 // blur accepts both outcomes for e, because the rules leave open whether it is withdrawn. Each
@@ -35,37 +32,11 @@ func (m *model) blur(e *event) {
 	}
 }
 
-// queueSuccessor follows the withdrawal of a retry, which queues the event that e has blocked.
-func (m *model) queueSuccessor(s *subscriber, e *event) {
-	for _, next := range m.events {
-		d := s.debts[next]
-		if next.aggregate == e.aggregate && next.id > e.id && d.duty == must && s.types[next.eventType] {
-			d.backlog = false
-			s.debts[next] = d
-			return
-		}
-	}
-}
-
-// queueAroundWithdrawn follows a replay. To pass a withdrawn event, it queues the waiting events of
-// that aggregate, up to the one after it.
-func (m *model) queueAroundWithdrawn(s *subscriber) {
-	for withdrawn := range s.withdrawn {
-		for e, d := range s.debts {
-			if e.aggregate == withdrawn.aggregate && e.id < withdrawn.id && s.types[e.eventType] {
-				d.backlog = false
-				s.debts[e] = d
-			}
-		}
-		m.queueSuccessor(s, withdrawn)
-	}
-}
-
 // request follows a replay or resend by filter. busy says whether calls of s may be running.
 func (s *subscriber) request(e *event, busy bool) {
 	e.stranded = e.stranded || !s.runs(e.eventType)
 	switch {
-	case s.withdrawn[e] != nil, s.debts[e].duty == must && !busy:
+	case s.withdrawn[e] != nil, s.barred[e], s.debts[e].duty == must && !busy:
 	case s.handled[e] && s.running && !e.unrecorded && !e.blurred:
 		s.repeats[e] = s.repeats[e].plusOne(must)
 	default:
@@ -75,31 +46,12 @@ func (s *subscriber) request(e *event, busy bool) {
 
 func (s *subscriber) allowRepeat(e *event) { s.repeats[e] = s.repeats[e].plusOne(may) }
 
-func (r repeat) plusOne(d duty) repeat { return repeat{d, r.times + 1, r.outdated} }
-
-// outdate follows a request that has queued deliveries. earlier holds the repeats from before it.
-func (s *subscriber) outdate(earlier map[*event]repeat) {
-	for e := range earlier {
-		r := s.repeats[e]
-		s.repeats[e] = repeat{r.duty, r.times, true}
-	}
-}
-
-// overtakeReplays allows the new event e to arrive before a replay of its aggregate, and again at
-// its end. A worker behind a pooler can fetch e before it notices the replay.
-func (m *model) overtakeReplays(e *event) {
-	for _, s := range m.subscribers {
-		isRepeated := func(earlier *event) bool { return earlier.aggregate == e.aggregate && s.repeats[earlier].times > 0 }
-		if slices.ContainsFunc(m.events, isRepeated) {
-			s.allowRepeat(e)
-		}
-	}
-}
+func (r repeat) plusOne(d duty) repeat { return repeat{d, r.times + 1} }
 
 // endRepeat follows the end of a replay or resend.
 func (s *subscriber) endRepeat(e *event, busy bool) {
 	if r := s.repeats[e]; busy && r.times > 0 {
-		s.repeats[e] = repeat{may, r.times, r.outdated}
+		s.repeats[e] = repeat{may, r.times}
 	} else {
 		delete(s.repeats, e)
 	}
@@ -117,7 +69,7 @@ func (m *model) bookAfterAction(s *subscriber, e *event, by *replica) (bool, err
 	case !s.handled[e] && (s.debts[e].duty != mustNot || e.blurred):
 		return false, nil
 	case r.times > 1:
-		s.repeats[e] = repeat{may, r.times - 1, r.outdated}
+		s.repeats[e] = repeat{may, r.times - 1}
 	case r.times == 1:
 		delete(s.repeats, e)
 	default:
@@ -137,12 +89,17 @@ func (m *model) inherit(e *event, heir *subscriber, givers ...*subscriber) {
 	for _, giver := range givers {
 		e.merged = e.merged || heir.handled[e] || giver.handled[e]
 		if r := giver.repeats[e]; r.times > 0 {
-			heir.repeats[e] = repeat{r.duty, r.times + heir.repeats[e].times, r.outdated || heir.repeats[e].outdated}
+			heir.repeats[e] = repeat{r.duty, r.times + heir.repeats[e].times}
 		}
+		heir.barred[e] = heir.barred[e] || giver.barred[e]
 		w := giver.withdrawn[e]
 		if w != nil && heir.withdrawn[e] == nil {
 			heir.withdrawn[e] = new(*w)
 		}
+	}
+	if heir.barred[e] && slices.ContainsFunc(append(givers, heir), func(s *subscriber) bool { return s.debts[e].duty != mustNot }) {
+		heir.barred[e] = false
+		m.blur(e)
 	}
 	w := heir.withdrawn[e]
 	differs := func(s *subscriber) bool {

@@ -48,7 +48,6 @@ type event struct {
 	reordered  bool // a withdrawal has let later events overtake it
 	orphaned   bool // it was withdrawn without a subscriber, so nobody gets it
 	discarded  bool // an operator has discarded a withdrawn delivery
-	resent     bool // a resend has brought a discarded delivery back
 	backfilled bool // a replay or resend has given it to a subscriber that did not owe it
 	merged     bool // a merge or move may have counted an earlier booking for another subscriber
 	blurred    bool // see [model.blur]
@@ -81,7 +80,7 @@ const (
 type debt struct {
 	duty duty
 	dead bool // it is a dead letter, which only an operator may revive
-	// backlog is true if no deploy or withdrawal has queued the event for the subscriber. Unless a
+	// backlog is true if no deploy has queued the event for the subscriber. Unless a
 	// call fails, such an event never becomes a dead letter.
 	backlog bool
 	first   bool // see [subscriber.holds]
@@ -109,6 +108,7 @@ type subscriber struct {
 	withdrawn  map[*event]*withdrawal
 	repeats    map[*event]repeat
 	handled    set[*event]
+	barred     set[*event] // no replay or resend by filter may repeat them
 	tooOld     set[*event] // the events from before its first start
 }
 
@@ -128,6 +128,7 @@ func (m *model) subscriber(name string) *subscriber {
 			withdrawn: map[*event]*withdrawal{},
 			repeats:   map[*event]repeat{},
 			handled:   set[*event]{},
+			barred:    set[*event]{},
 			tooOld:    maps.Clone(m.closedBefore[name]),
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/operate/states"
 )
 
 // act plays an action on deliveries. It first waits for the calls that are due, so that the model
@@ -33,8 +34,14 @@ func (p *player) act(s step) error {
 	switch s.verb {
 	case withdraw:
 		return p.withdraw(eventType(s.arg(0)), s.arg(1))
+	case bar:
+		return p.bar(eventType(s.arg(0)))
+	case race:
+		return p.race(verb(s.arg(0)), eventType(s.arg(1)), s.arg(2), s.arg(3))
 	case giveUp:
-		return p.giveUp(eventType(s.arg(0)))
+		p.passes = true
+		defer func() { p.passes = false }()
+		return p.withdraw(eventType(s.arg(0)), "")
 	case discard:
 		return p.discard()
 	case restore:
@@ -80,19 +87,16 @@ func (p *player) expireRepeats() error {
 	return err
 }
 
-// callers returns the replicas that may have fetched e for s.
-func (p *player) callers(s *subscriber, e *event) set[*replica] {
+// callers returns the replicas that may be calling a handler although no action can wait for them.
+func (p *player) callers() set[*replica] {
 	callers := set[*replica]{}
-	for _, r := range p.replicas {
-		works := r.state == alive && r.release.subscribesLike(p.model.release) && s.runs(e.eventType) && !s.halted
-		if works || r.state == frozen {
-			callers[r] = true
-		}
+	for _, r := range p.in(frozen) {
+		callers[r] = true
 	}
 	return callers
 }
 
-func (p *player) isBusy(s *subscriber, e *event) bool { return len(p.callers(s, e)) > 0 }
+func (p *player) isBusy() bool { return len(p.callers()) > 0 }
 
 // names reports whether parts has the delivery of e to s.
 func (p *player) names(parts []admin.Part, s *subscriber, e *event) bool {
@@ -107,8 +111,16 @@ func (p *player) stop(f inspect.Filter) ([]admin.Part, actions.Withdrawn, error)
 		return nil, actions.Withdrawn{}, refused(err)
 	}
 	parts = slices.DeleteFunc(parts, ofRelay)
-	done, err := actions.Withdraw(p.ctx, p.db.Pool, parts, actions.WithdrawOptions{Order: byOperator})
-	return parts, done, refused(err)
+	var done actions.Withdrawn
+	err = p.amidTraffic(func() (err error) {
+		if p.passes {
+			done, err = actions.Pass(p.ctx, p.db.Pool, parts, byOperator)
+		} else {
+			done, err = actions.Withdraw(p.ctx, p.db.Pool, parts, actions.WithdrawOptions{Order: byOperator, State: f.State})
+		}
+		return err
+	})
+	return parts, done, err
 }
 
 func (p *player) deadLetters() ([]admin.Part, error) {
@@ -132,11 +144,17 @@ func (p *player) withdraw(t eventType, name string) error {
 	if err != nil {
 		return err
 	}
-	taken, err := inspect.PartsOfAction(p.ctx, p.db.Pool, done.Action)
+	stopped, err := inspect.FindStopped(p.ctx, p.db.Pool, done.Action, inspect.Filter{})
 	if err == nil {
 		p.withdrawals = append(p.withdrawals, done.Action)
 	} else if !errors.Is(err, inspect.ErrNoAction) {
 		return refused(err)
+	}
+	taken := stopped.Parts()
+	for _, s := range p.model.all() {
+		for _, e := range p.model.eventsOf(t) {
+			s.barred[e] = s.barred[e] || stopped[admin.Part{Event: e.id, Subscriber: p.stored(s.name)}].Barred
+		}
 	}
 	deadAfter, err := p.deadLetters()
 	if err != nil {
@@ -149,13 +167,6 @@ func (p *player) withdraw(t eventType, name string) error {
 	for _, e := range p.model.eventsOf(t) {
 		if err == nil {
 			err = p.judgeWithdrawal(e, name, taken, slices.Concat(deadBefore, deadAfter))
-		}
-	}
-	for _, e := range p.model.eventsOf(t) {
-		for _, s := range p.model.all() {
-			if e.failed && p.names(taken, s, e) {
-				p.model.queueSuccessor(s, e)
-			}
 		}
 	}
 	return err
@@ -176,27 +187,24 @@ func (p *player) judgeWithdrawal(e *event, only string, taken, dead []admin.Part
 		isSelected := (s.registered || isNamed) && (only == "" || only == s.name)
 		isRepeat := s.repeats[e].times > 0
 		isOrphan = isOrphan && !(s.registered && (d.duty != mustNot || isRepeat || s.withdrawn[e] != nil))
-		// A dropped type makes a dead letter of an earlier request. It is withdrawn, and not ended.
-		mayBeWithdrawn := isNamed && s.repeats[e].outdated && !s.runs(e.eventType)
-		isOpen = isOpen || mayBeWithdrawn
-		if staysDead := mayBeWithdrawn || !isNamed && p.names(dead, s, e); isSelected && !staysDead {
-			s.endRepeat(e, p.isBusy(s, e))
+		if staysDead := !isNamed && p.names(dead, s, e); isSelected && !staysDead {
+			s.endRepeat(e, p.isBusy())
 		}
 		switch {
 		case !isSelected:
 			isOpen = isOpen || whole && s.registered && d.duty != mustNot
-		case e.resent && d.duty != mustNot, isRepeat && d.duty == may, e.blurred:
+		case isRepeat && d.duty == may, e.blurred:
 			isOpen = true
 		case isNamed && d.dead && !e.retried:
 			return fmt.Errorf("%w: %s was an ordinary dead letter of %s", errTaken, e, s.name)
 		case isNamed && d.duty != mustNot, d.duty == must && (!d.dead || e.retried) && p.names(taken, s, e):
-			s.withdrawn[e] = &withdrawal{duty: d.duty, first: s.holds(e), callers: p.callers(s, e)}
+			s.withdrawn[e] = &withdrawal{duty: d.duty, first: s.holds(e), callers: p.callers()}
 			delete(s.debts, e)
 			p.tally.withdrawn.Add(1)
 		case d.duty == must && !p.names(dead, s, e) && !slices.Contains(dead, admin.Part{Event: e.id}):
 			return fmt.Errorf("%w: %s to %s", errEscaped, e, s.name)
-		case !p.names(taken, s, e), s.withdrawn[e] != nil, isRepeat && d.duty == mustNot && !p.isBusy(s, e):
-		case isNamed && s.handled[e] && !e.unrecorded && !p.isBusy(s, e):
+		case !p.names(taken, s, e), s.withdrawn[e] != nil, isRepeat && d.duty == mustNot && !p.isBusy():
+		case isNamed && s.handled[e] && !e.unrecorded && !p.isBusy():
 			return fmt.Errorf("%w: %s is listed as withdrawn, but %s has booked it", errTaken, e, s.name)
 		default:
 			isOpen = isOpen || isNamed || s.handled[e] || d.duty != mustNot
@@ -213,36 +221,46 @@ func (p *player) judgeWithdrawal(e *event, only string, taken, dead []admin.Part
 	return nil
 }
 
-// giveUp makes ordinary dead letters, which the model treats like those of rejected events.
-func (p *player) giveUp(t eventType) error {
-	if len(p.in(gone)) < len(p.replicas) {
-		return nil
-	}
-	p.noteStop()
-	parts, err := inspect.FindUndelivered(p.ctx, p.db.Pool, inspect.Filter{State: admin.Unpublished, EventType: string(t)})
+// bar keeps the delivered events of a type from replays. It leaves out all outstanding deliveries.
+func (p *player) bar(t eventType) error {
+	f := inspect.Filter{State: admin.All, EventType: string(t)}
+	parts, err := inspect.FindUndelivered(p.ctx, p.db.Pool, f)
 	if err != nil {
 		return refused(err)
 	}
-	parts = slices.DeleteFunc(parts, ofRelay)
-	for _, part := range parts {
-		p.events[part.Event].rejected = true
+	var delivered []admin.Part
+	for _, s := range p.model.all() {
+		for _, e := range p.model.eventsOf(t) {
+			if !s.handled[e] || !s.runs(t) || s.barred[e] || e.unrecorded || p.model.mayLack(s, e) {
+				continue
+			}
+			if !p.names(parts, s, e) {
+				return fmt.Errorf("%w: %s, which a replay would send to %s", errEscaped, e, s.name)
+			}
+			delivered = append(delivered, admin.Part{Event: e.id, Subscriber: p.stored(s.name)})
+			s.barred[e] = true
+		}
 	}
-	_, err = actions.PassUndelivered(p.ctx, p.db.Pool, parts, byOperator)
+	done, err := actions.Withdraw(p.ctx, p.db.Pool, delivered, actions.WithdrawOptions{Order: byOperator, State: f.State})
+	if done.Parts > 0 {
+		p.withdrawals = append(p.withdrawals, done.Action)
+	}
 	return refused(err)
 }
 
 // withdrawnParts returns the parts of all withdrawals, which must have today's names.
-func (p *player) withdrawnParts() (all []admin.Part, err error) {
+func (p *player) withdrawnParts() (inspect.Withdrawals, error) {
+	all := inspect.Withdrawals{}
 	for _, action := range p.withdrawals {
-		parts, err := inspect.PartsOfAction(p.ctx, p.db.Pool, action)
+		stopped, err := inspect.FindStopped(p.ctx, p.db.Pool, action, inspect.Filter{})
 		if err != nil {
 			return nil, refused(err)
 		}
-		all = append(all, slices.DeleteFunc(parts, func(part admin.Part) bool { return slices.Contains(all, part) })...)
+		maps.Copy(all, stopped)
 	}
 	for _, s := range p.model.all() {
 		for e := range s.withdrawn {
-			if s.registered && !p.names(all, s, e) {
+			if s.registered && !p.names(all.Parts(), s, e) {
 				return nil, fmt.Errorf("%w: it returns %v, want %s for %s", errParts, all, e, s.name)
 			}
 		}
@@ -250,11 +268,16 @@ func (p *player) withdrawnParts() (all []admin.Part, err error) {
 	return all, nil
 }
 
+func partsWhere(stopped inspect.Withdrawals, keep func(states.Withdrawal) bool) []admin.Part {
+	return slices.DeleteFunc(stopped.Parts(), func(part admin.Part) bool { return !keep(stopped[part]) })
+}
+
 func (p *player) discard() error {
-	parts, err := p.withdrawnParts()
+	stopped, err := p.withdrawnParts()
 	if err != nil {
 		return err
 	}
+	parts := partsWhere(stopped, func(w states.Withdrawal) bool { return w.DeadLetter })
 	_, err = actions.Discard(p.ctx, p.db.Pool, parts, func(context.Context, pgx.Tx, []int64) error { return nil }, byOperator)
 	if err != nil {
 		return refused(err)
@@ -275,19 +298,26 @@ func (p *player) restore(byID bool) error {
 	if err != nil {
 		return err
 	}
-	parts, err := p.withdrawnParts()
+	stopped, err := p.withdrawnParts()
 	if err != nil {
 		return err
 	}
 	p.withdrawals = nil
-	if !byID { // The resend comes first, or it would repeat what the retry has delivered.
-		discarded := slices.DeleteFunc(slices.Clone(parts), func(part admin.Part) bool { return !p.events[part.Event].discarded })
+	_, err = actions.Unbar(p.ctx, p.db.Pool, stopped.Parts(), byOperator)
+	if err != nil {
+		return refused(err)
+	}
+	for _, s := range p.model.all() {
+		clear(s.barred)
+	}
+	if !byID {
+		discarded := partsWhere(stopped, func(w states.Withdrawal) bool { return w.Discarded })
 		done, err := actions.ResendParts(p.ctx, p.db.Pool, discarded, byOperator)
 		if err != nil {
 			return refused(err)
 		}
 		p.follow(done.Action, done.Parts, discarded)
-		err = p.retryParts(parts)
+		err = p.retryParts(partsWhere(stopped, func(w states.Withdrawal) bool { return w.DeadLetter }))
 		if err != nil {
 			return err
 		}
@@ -296,10 +326,6 @@ func (p *player) restore(byID bool) error {
 		isOpen := e.orphaned || e.blurred
 		for _, s := range p.model.all() {
 			w := s.withdrawn[e]
-			// A resend repeats a late success, or a replay that the withdrawal has ended.
-			if e.discarded && (e.blurred || w != nil && len(w.callers) > 0 || w == nil && p.names(parts, s, e)) {
-				s.allowRepeat(e)
-			}
 			if w == nil {
 				continue
 			}
@@ -309,7 +335,6 @@ func (p *player) restore(byID bool) error {
 			delete(s.withdrawn, e)
 			s.debts[e] = debt{duty: w.duty, first: w.first && !w.discarded}
 			e.retried = e.retried || e.failed // A late failure can use up the retry's only attempt.
-			e.resent = e.resent || w.discarded
 			isOpen = isOpen || !s.registered || w.discarded && !s.runs(e.eventType)
 		}
 		if isOpen {
@@ -321,7 +346,7 @@ func (p *player) restore(byID bool) error {
 
 func (p *player) restoreByID(e *event, name string, w *withdrawal) error {
 	if w.discarded {
-		_, err := actions.Resend(p.ctx, p.db.Pool, []int64{e.id}, p.stored(name), byOperator)
+		_, err := actions.Resend(p.ctx, p.db.Pool, []int64{e.id}, "", byOperator)
 		return refused(err)
 	}
 	parts, err := inspect.Choose(p.ctx, p.db.Pool, []int64{e.id}, admin.Dead, p.stored(name))
@@ -365,32 +390,22 @@ func (p *player) sendAgain(name string, t eventType) error {
 	if s == nil || !s.registered {
 		return nil
 	}
-	earlier := maps.Clone(s.repeats)
 	for _, e := range p.model.events {
 		if (t == "" || t == e.eventType) && (s.types[e.eventType] || s.leftover[e.eventType]) {
-			s.request(e, p.isBusy(s, e))
+			s.request(e, p.isBusy())
 		}
 	}
 	if t == "" {
-		done, err := actions.Replay(p.ctx, p.db.Pool, p.stored(name), actions.ReplayOptions{Since: time.Unix(0, 0)})
-		if done.Events > 0 {
-			s.outdate(earlier)
-			p.model.queueAroundWithdrawn(s)
-		}
-		return refused(err)
+		return p.amidTraffic(func() error {
+			_, err := actions.Replay(p.ctx, p.db.Pool, p.stored(name), actions.ReplayOptions{Since: time.Unix(0, 0)})
+			return err
+		})
 	}
-	ids, err := actions.FindHandled(p.ctx, p.db.Pool, inspect.Filter{EventType: string(t), Subscriber: p.stored(name)})
+	parts, _, err := actions.FindRepeats(p.ctx, p.db.Pool, inspect.Filter{EventType: string(t), Subscriber: p.stored(name)})
 	if err != nil {
 		return refused(err)
 	}
-	done, err := actions.Resend(p.ctx, p.db.Pool, ids, p.stored(name), byOperator)
-	if done.Parts > 0 {
-		s.outdate(earlier)
-	}
-	var parts []admin.Part
-	for _, id := range ids {
-		parts = append(parts, admin.Part{Event: id, Subscriber: p.stored(name)})
-	}
+	done, err := actions.ResendParts(p.ctx, p.db.Pool, parts, byOperator)
 	p.follow(done.Action, done.Parts, parts)
 	return refused(err)
 }
@@ -405,22 +420,21 @@ func (p *player) endReplays() error {
 			return err
 		}
 		dead, err := p.deadLetters()
+		if err == nil {
+			err = p.judgeBookings(nil)
+		}
 		if err != nil {
 			return err
 		}
 		for _, e := range p.model.events {
 			isDead := slices.Contains(dead, admin.Part{Event: e.id, Subscriber: p.stored(s.name)})
-			switch isOwed := s.debts[e].duty != mustNot; {
-			case isOwed && e.resent: // The resend of a discarded delivery is also its first delivery.
-				p.model.blur(e)
+			switch {
 			case s.debts[e].duty == must && s.repeats[e].times == 0 && p.names(selected, s, e):
 				return fmt.Errorf("%w: the first delivery of %s to %s counts as replayed", errTaken, e, s.name)
-			case isDead && s.repeats[e].outdated:
-				continue // A retry or the return of its type can still repeat it.
 			case isDead && s.handled[e] && !e.unrecorded && !e.blurred:
 				return fmt.Errorf("%w: %s for %s", errLeftover, e, s.name)
 			}
-			s.endRepeat(e, p.isBusy(s, e))
+			s.endRepeat(e, p.isBusy())
 		}
 	}
 	return nil

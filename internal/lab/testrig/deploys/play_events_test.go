@@ -34,9 +34,6 @@ func (p *player) commit(tx pgx.Tx, e *event) error {
 	e.audited = len(p.replicas) > 0
 	p.model.commit(e)
 	p.noteUnclaimed()
-	if p.config.Pooled {
-		p.model.overtakeReplays(e)
-	}
 	return tx.Commit(p.ctx)
 }
 

@@ -34,6 +34,8 @@ type player struct {
 	replicas []*replica // by number
 	relay    *replica   // nil without that setting
 	trap     *trap      // nil unless replicas are frozen
+	passes   bool       // actions.Pass replaces actions.Withdraw
+	slow     *slowCall  // nil except in a race
 	events   map[int64]*event
 	judged   set[int64] // the bookings that the model has seen
 
@@ -163,7 +165,7 @@ func (p *player) perform(s step) error {
 		return p.schedule(s)
 	case mature:
 		return p.mature()
-	case withdraw, giveUp, discard, restore, retryAll, resend, replay, endReplay, relapse:
+	case withdraw, race, giveUp, bar, discard, restore, retryAll, resend, replay, endReplay, relapse:
 		return p.act(s)
 	case settle:
 		return p.settle()

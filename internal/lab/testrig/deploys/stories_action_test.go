@@ -25,7 +25,10 @@ var actionStories = map[string]string{
 	"the id gets it back":           undelivered + "withdraw Refund; start a=Refund; inspect; restore id",
 	"the action undoes the discard": undelivered + "withdraw Refund; discard; start a=Refund; inspect; restore",
 	"the id undoes the discard":     undelivered + "withdraw Refund; discard; start a=Refund; inspect; restore id",
-	"a pass is no withdrawal":       undelivered + "give-up Refund; start a=Refund; inspect; retry-all",
+	"a pass is skipped too":         undelivered + "give-up Refund; start a=Refund; retry-all; inspect; discard; replay a; inspect; restore",
+	"a running replay skips it after the undo": `start a=OrderA,Refund; publish OrderA x; publish Refund x; publish OrderA x;
+		settle; stop all; bar Refund; replay a; restore; start a=OrderA,Refund; inspect`,
+	"a delivered event is barred": delivered + "bar Refund; start b<a=Refund; replay b; inspect; restore; replay b",
 
 	// A withdrawal stops every match that would still be sent.
 	"it waits for a dropped type": `start a=OrderA,Refund; start a=OrderA; stop old; publish Refund x;
@@ -59,6 +62,11 @@ var actionStories = map[string]string{
 	"a queued first delivery remains": `start a=OrderA; start a=OrderA,Refund; publish Refund y; publish OrderA x;
 		pass; pause a; stop old; stop all; replay a; end-replay; start a=OrderA,Refund`,
 
+	// An action waits for the running calls, and leaves new events alone.
+	"a withdrawal waits for a call": "start a=Refund; race withdraw Refund x a; inspect; discard; restore",
+	"a replay repeats no new event": "start a=Refund; publish Refund x; race replay Refund x a; publish Refund x; inspect",
+	"a discard is undone once":      "start a=Refund; stall Refund x after; withdraw Refund; discard; wake; inspect; restore",
+
 	// "Delivered" means that a handler has succeeded.
 	"an ended resend is not delivered":   delivered + "resend Refund a; end-replay; start a=Refund; inspect",
 	"a withdrawn retry is not delivered": undelivered + "withdraw Refund; restore; withdraw Refund; discard; start a=Refund; inspect",
@@ -82,16 +90,16 @@ var actionStories = map[string]string{
 	"a withdrawn retry of a dropped type stays withdrawn": `start a=OrderA,Refund; fail Refund x; settle; stop all;
 		start a=OrderA; publish OrderA x; settle; stop all; retry-all; withdraw Refund;
 		start a=OrderA,Refund; publish Refund x; inspect`,
-	"an earlier request's dead letter stays": `start a=OrderA,Refund; publish Refund x; publish OrderA y; settle;
+	"an earlier request's dead letter ends too": `start a=OrderA,Refund; publish Refund x; publish OrderA y; settle;
 		relapse reject; resend Refund a; settle; stop all; resend OrderA a; end-replay; retry-all;
 		start a=OrderA,Refund; inspect`,
-	"a withdrawal queues an event whose type is then dropped": `start a=Order*; fail OrderB x; settle; publish OrderZ x;
+	"a withdrawal unblocks an event whose type is then dropped": `start a=Order*; fail OrderB x; settle; publish OrderZ x;
 		stop all; withdraw OrderB a; start a=OrderA; inspect`,
 	"a retry for a standby is not followed to a newcomer": `start a=*; start c=*; reject OrderA y; withdraw OrderA; pause a;
 		restore; stop all; start a=* c=Refund d=OrderA`,
 	"an earlier replay's dead letter is withdrawn like any other": `start a=*; publish OrderZ y; relapse; replay a;
 		stop all; replay a; start a=OrderA b=*; withdraw OrderZ a; inspect; restore; start a=* b=*; stop old`,
-	"a replay queues the events around a withdrawn one, whose type is then dropped": `start a=Order*; publish OrderA y;
+	"a replay passes a withdrawn event, whose type is then dropped": `start a=Order*; publish OrderA y;
 		settle; stop all; publish OrderB y; publish OrderA y; withdraw OrderA; publish OrderB y; replay a; start a=OrderA`,
 	"a retry ends when it is withdrawn again, and its type dropped": `start a=Order*; pause a; stop all; publish OrderB x;
 		withdraw OrderB a; restore; withdraw OrderB a; start a=OrderA`,
