@@ -90,3 +90,30 @@ func checkReaderPlans(t *testing.T, s *planChecker) {
 		exec(t, conn, "VACUUM ANALYZE events.outbox, events.outbox_owed, events.outbox_mark")
 	}
 }
+
+// checkWithdrawnPlans checks that a search reads no withdrawn dead letter that cannot match.
+func checkWithdrawnPlans(t *testing.T, s *planChecker) {
+	d := pgtest.Database(t)
+	conn := d.Connect(t)
+	publish(t, conn, 1, 20_010)
+	exec(t, conn, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, next_retry_at, stopped_type)
+		SELECT id, 'mail', aggregate_type, aggregate_id, false, CASE WHEN id <= 20005 THEN 'infinity' ELSE now() END,
+			CASE WHEN id <= 20000 THEN event_type END
+		FROM events.outbox`,
+		"INSERT INTO events.outbox_stopped SELECT i, 'mail', 'dead', md5('')::uuid FROM generate_series(1, 20000) i",
+		"ANALYZE events.outbox_owed, events.outbox_stopped")
+	indexes := []string{"outbox_owed_dead_idx", "outbox_owed_due_idx", "outbox_owed_pkey", "outbox_pkey", "outbox_stopped_pkey"}
+	search := func(state string, narrow func(*eventsdb.MatchOwedParams)) planCase {
+		return planCase{"MatchOwed, " + state, matchOwed(state, func(p *eventsdb.MatchOwedParams) {
+			p.UpTo = 20_010
+			narrow(p)
+		}), indexes, 80}
+	}
+	s.check(t, poolSession(t, d, "force_custom_plan"), "operator",
+		search("dead", func(p *eventsdb.MatchOwedParams) { p.SkipStopped = true }),
+		search("unpublished", func(p *eventsdb.MatchOwedParams) { p.EventType = new("Paid") }),
+		search("stoppable", func(*eventsdb.MatchOwedParams) {}),
+		search("replayed", func(*eventsdb.MatchOwedParams) {}),
+		search("retrying", func(*eventsdb.MatchOwedParams) {}),
+	)
+}

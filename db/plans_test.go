@@ -158,20 +158,20 @@ var operatorCases = []planCase{
 	{"RowFailuresAmong", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.RowFailuresAmong(ctx, ids(dead, 50)))
 	}, []string{"outbox_pkey", "all of outbox_subscriber"}, 400},
-	{"MatchOwedOldest, dead", matchOwed("dead", func(*eventsdb.MatchOwedOldestParams) {}), []string{"outbox_owed_due_idx"}, 150},
+	{"MatchOwed, dead", matchOwed("dead", func(*eventsdb.MatchOwedParams) {}), []string{"outbox_owed_dead_idx"}, 150},
 	{
-		"MatchOwedOldest, dead of a type", matchOwed("dead", func(p *eventsdb.MatchOwedOldestParams) { p.EventType = new("none") }),
-		[]string{"outbox_owed_due_idx", "outbox_pkey"},
+		"MatchOwed, dead of a type", matchOwed("dead", func(p *eventsdb.MatchOwedParams) { p.EventType = new("none") }),
+		[]string{"outbox_owed_dead_idx", "outbox_pkey"},
 		1500,
 	},
 	{
-		"MatchOwedOldest, all of a subscriber", matchOwed("all", func(p *eventsdb.MatchOwedOldestParams) { p.Subscriber = new("mail") }),
-		[]string{"outbox_owed_due_idx", "outbox_owed_pkey"},
+		"MatchOwed, all of a subscriber", matchOwed("all", func(p *eventsdb.MatchOwedParams) { p.Subscriber = new("mail") }),
+		[]string{"outbox_owed_dead_idx", "outbox_owed_due_idx", "outbox_owed_pkey"},
 		0, // the cost grows with the subscriber's owed rows
 	},
-	{"MatchOwedNewest, dead", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams{UpTo: live, State: "dead", PageSize: 50}))
-	}, []string{"outbox_owed_due_idx"}, 150},
+	{"MatchOwed, newest dead", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+		return ignored(q.MatchOwed(ctx, eventsdb.MatchOwedParams{Newest: true, UpTo: live, State: "dead", PageSize: 50}))
+	}, []string{"outbox_owed_dead_idx"}, 150},
 	{"OwedOf", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.OwedOf(ctx, eventsdb.OwedOfParams{Ids: ids(1, 50), Subscribers: []string{"mail"}}))
 	}, []string{"outbox_owed_pkey"}, 200},
@@ -306,7 +306,7 @@ var lookupCases = []planCase{
 var statusCases = []planCase{
 	{"DeadEvents", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.DeadEvents(ctx, 50))
-	}, []string{"outbox_dead_idx", "outbox_owed_due_idx", "all of outbox_subscriber"}, 300},
+	}, []string{"outbox_dead_idx", "outbox_owed_dead_idx", "outbox_stopped_pkey", "all of outbox_subscriber"}, 450},
 	{"LatestFreeAttempts", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.LatestFreeAttempts(ctx, eventsdb.LatestFreeAttemptsParams{
 			Ids: ids(waiting, 50), Subscribers: slices.Repeat([]string{"mail"}, 50), DeadRetryCount: 10,
@@ -317,12 +317,12 @@ var statusCases = []planCase{
 	}, []string{"outbox_unpublished_idx"}, 100},
 }
 
-// matchOwed returns a call of MatchOwedOldest for a state. narrow adds further filters.
-func matchOwed(state string, narrow func(*eventsdb.MatchOwedOldestParams)) func(context.Context, *eventsdb.Queries, int) error {
+// matchOwed returns a call of MatchOwed for a state. narrow adds further filters.
+func matchOwed(state string, narrow func(*eventsdb.MatchOwedParams)) func(context.Context, *eventsdb.Queries, int) error {
 	return func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		p := eventsdb.MatchOwedOldestParams{UpTo: end, State: state, PageSize: 50}
+		p := eventsdb.MatchOwedParams{UpTo: end, State: state, PageSize: 50}
 		narrow(&p)
-		return ignored(q.MatchOwedOldest(ctx, p))
+		return ignored(q.MatchOwed(ctx, p))
 	}
 }
 
@@ -450,6 +450,7 @@ func TestPlans(t *testing.T) {
 	run("reader", checkReaderPlans)
 	run("actions and deploys", checkActionPlans)
 	run("dead rows", checkDeadRowsPlans)
+	run("withdrawn dead letters", checkWithdrawnPlans)
 	run("scheduled pages and replay size", checkConsolePlans)
 
 	modes := []string{"auto", "force_custom_plan", "force_generic_plan"}

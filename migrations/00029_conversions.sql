@@ -1275,6 +1275,9 @@ BEGIN
     WHERE h.subscriber = doubtful.subscriber AND h.forgotten_at IS NULL
       AND h.recorded_at >= doubtful.since;
 
+    UPDATE events.outbox_owed w SET stopped_type = NULL
+    WHERE w.stopped_type IS NOT NULL AND (w.next_retry_at < 'infinity'
+        OR NOT EXISTS (SELECT FROM events.outbox_stop(w.subscriber, w.outbox_id)));
     UPDATE events.outbox_action a SET stored = true WHERE NOT a.stored;
 END
 $$;
@@ -1305,6 +1308,8 @@ $$;
 -- +goose StatementEnd
 
 ALTER TABLE events.outbox_action ADD COLUMN IF NOT EXISTS stored BOOLEAN NOT NULL DEFAULT false;
+ALTER TABLE events.outbox_subscription
+ADD COLUMN IF NOT EXISTS served INT8MULTIRANGE NOT NULL DEFAULT '{}';
 -- +goose StatementBegin
 DO $$
 BEGIN
@@ -1350,7 +1355,11 @@ $$;
 -- +goose StatementEnd
 SET LOCAL lock_timeout = '1s';
 
-ALTER TABLE events.outbox_owed ADD COLUMN IF NOT EXISTS request UUID;
+ALTER TABLE events.outbox_owed ADD COLUMN IF NOT EXISTS request UUID,
+    ADD COLUMN IF NOT EXISTS stopped_type TEXT;
+CREATE INDEX IF NOT EXISTS outbox_owed_dead_idx
+ON events.outbox_owed (COALESCE(stopped_type, ''), subscriber, outbox_id)
+WHERE next_retry_at = 'infinity' AND COALESCE(stopped_type, '') >= '';
 ALTER TABLE events.outbox_mark ADD COLUMN IF NOT EXISTS served BIT(1024);
 
 CREATE OR REPLACE TRIGGER outbox_assign_request
@@ -1726,7 +1735,8 @@ BEGIN
             last_try := try = 30;
             SET LOCAL lock_timeout = '40ms';
             LOCK TABLE events.outbox_scheduled, events.outbox_owed, events.outbox_subscriber,
-                events.outbox_mark, events.outbox_action IN ACCESS EXCLUSIVE MODE;
+                events.outbox_mark, events.outbox_action, events.outbox_subscription
+                IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
             IF last_try THEN
@@ -1757,7 +1767,8 @@ $$;
 -- Schema 28 reads stops and requests from the log.
 DROP FUNCTION events.outbox_assign_request, events.outbox_stop CASCADE;
 DROP TABLE events.outbox_stopped, events.outbox_hold;
-ALTER TABLE events.outbox_owed DROP COLUMN request;
+ALTER TABLE events.outbox_owed DROP COLUMN request, DROP COLUMN stopped_type;
+ALTER TABLE events.outbox_subscription DROP COLUMN served;
 ALTER TABLE events.outbox_mark DROP COLUMN served;
 ALTER TABLE events.outbox_action DROP COLUMN stored;
 

@@ -155,7 +155,7 @@ func TestRepairDropsStatisticsOfData(t *testing.T) {
 // A new column of text or JSON must either hold only names and settings, or have no statistics.
 func TestColumnsWithStatisticsHoldOnlyNames(t *testing.T) {
 	t.Parallel()
-	names := strings.Fields(`aggregate_type aggregate_types event_type types patterns awaited served name group_name
+	names := strings.Fields(`aggregate_type aggregate_types event_type stopped_type types patterns awaited served name group_name
 		subscriber subscribers publishers source operator kept_by verb received former_names known_types moved_types moved_except
 		retry_schedule production_endpoint recordable links state`)
 	expected, err := schema.Expected()

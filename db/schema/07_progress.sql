@@ -29,12 +29,20 @@ CREATE TABLE events.outbox_owed (
     last_error      TEXT,
     next_retry_at   TIMESTAMPTZ NOT NULL DEFAULT NOW(),  -- infinity: a dead letter
     request         UUID,              -- the replay or resend; NULL for a first delivery
+    stopped_type    TEXT,              -- see outbox_owed_dead_idx
     PRIMARY KEY (outbox_id, subscriber)
 );
 
 -- For finding a subscriber's due retries, and its dead letters.
 CREATE INDEX outbox_owed_due_idx
 ON events.outbox_owed (subscriber, next_retry_at, outbox_id);
+
+-- For listing dead letters without passing over the withdrawn ones. Those may have their event's
+-- type in stopped_type, which only sorts this index: outbox_stopped says what is stopped. Whoever
+-- lifts a stop clears the column. The second condition keeps other queries from choosing the index.
+CREATE INDEX outbox_owed_dead_idx
+ON events.outbox_owed (COALESCE(stopped_type, ''), subscriber, outbox_id)
+WHERE next_retry_at = 'infinity' AND COALESCE(stopped_type, '') >= '';
 
 -- For checking whether an earlier owed row blocks an event.
 CREATE INDEX outbox_owed_aggregate_idx

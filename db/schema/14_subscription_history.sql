@@ -49,6 +49,7 @@ CREATE TABLE events.outbox_subscription (
     unclaimed       INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- the events that had no subscriber
     ceded           INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- left to another subscriber by a move
     inherited       INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- handled before a move
+    served          INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- outbox_mark.served, at the retirement
     PRIMARY KEY (subscriber, recorded_at)
 );
 

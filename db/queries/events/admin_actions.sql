@@ -270,7 +270,7 @@ WHERE o.id = r.id
 -- subscriber wanted its event, which must wait until one does. Run LockParts first.
 -- Index: outbox_owed_pkey.
 UPDATE events.outbox_owed w
-SET next_retry_at = CASE
+SET stopped_type = NULL, next_retry_at = CASE
     WHEN w.subscriber = '' THEN w.next_retry_at
     ELSE now() - r.from_end * interval '1 microsecond'
 END

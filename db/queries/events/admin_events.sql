@@ -213,21 +213,16 @@ CROSS JOIN LATERAL (
     LIMIT sqlc.arg(most)::bigint
 ) f;
 
--- name: MatchOwedOldest :many
--- Returns the event ids of the oldest owed rows that match a filter, up to page_size for each
--- subscriber. The state 'waiting' selects rows that have not failed, such as those of a replay.
+-- name: MatchOwed :many
+-- Returns the event ids of the oldest or newest owed rows that match a filter, up to page_size for
+-- each list. The state 'waiting' selects rows that have not failed, such as those of a replay.
 -- 'stoppable' leaves out the dead letters that no deploy would revive.
--- Indexes: outbox_owed_due_idx for names and dead letters, outbox_owed_pkey, and outbox_pkey for a
+-- Indexes: outbox_owed_dead_idx, outbox_owed_due_idx, outbox_owed_pkey, and outbox_pkey for a
 -- filter by type or age.
 WITH RECURSIVE
 -- names: the distinct subscribers with owed rows, found with one index lookup each.
 names AS (
-    (
-        SELECT f.subscriber
-        FROM events.outbox_owed f
-        ORDER BY f.subscriber
-        LIMIT 1
-    )
+    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
     UNION ALL
     SELECT (
         SELECT f.subscriber
@@ -238,25 +233,98 @@ names AS (
     )
     FROM names n
     WHERE n.subscriber IS NOT NULL
+),
+-- dead_lists: the same for the pairs of stopped_type and subscriber among the dead letters.
+dead_lists AS (
+    SELECT ''::text AS stopped_type, ''::text AS subscriber
+    UNION ALL
+    SELECT f.stopped_type, f.subscriber
+    FROM dead_lists l
+    CROSS JOIN LATERAL (
+        SELECT COALESCE(o.stopped_type, '') AS stopped_type, o.subscriber
+        FROM events.outbox_owed o
+        WHERE (COALESCE(o.stopped_type, ''), o.subscriber) > (l.stopped_type, l.subscriber)
+            AND o.next_retry_at = 'infinity' AND COALESCE(o.stopped_type, '') >= ''
+        ORDER BY COALESCE(o.stopped_type, ''), o.subscriber
+        LIMIT 1
+    ) f
+),
+-- lists: the dead letters by subscriber and stopped_type, and each subscriber's other rows. If
+-- those are few, their ids limit the scan, which would otherwise pass over all dead letters.
+lists AS (
+    SELECT
+        d.subscriber, d.stopped_type,
+        sqlc.arg(first_id)::bigint AS first_id, sqlc.arg(up_to)::bigint AS last_id
+    FROM dead_lists d
+    WHERE sqlc.arg(state)::text NOT IN ('waiting', 'retrying')
+        AND (
+            d.stopped_type = ''
+            OR sqlc.arg(state)::text NOT IN ('replayed', 'stoppable')
+                AND NOT sqlc.arg(skip_stopped)::boolean
+                AND d.stopped_type = COALESCE(sqlc.narg(event_type)::text, d.stopped_type)
+        )
+    UNION ALL
+    SELECT
+        n.subscriber, NULL,
+        GREATEST(sqlc.arg(first_id)::bigint, few.first_id),
+        LEAST(sqlc.arg(up_to)::bigint, few.last_id)
+    FROM names n
+    CROSS JOIN LATERAL (
+        SELECT
+            count(*) AS found,
+            CASE WHEN count(*) < 1000 THEN min(x.outbox_id) END AS first_id,
+            CASE WHEN count(*) < 1000 THEN max(x.outbox_id) END AS last_id
+        FROM (
+            SELECT o.outbox_id
+            FROM events.outbox_owed o
+            WHERE o.subscriber = n.subscriber AND o.next_retry_at < 'infinity'
+            ORDER BY o.next_retry_at
+            LIMIT 1000
+        ) x
+    ) few
+    WHERE sqlc.arg(state)::text <> 'dead' AND few.found > 0
 )
 SELECT m.outbox_id
-FROM names s
+FROM lists s
 CROSS JOIN LATERAL (
     SELECT w.outbox_id
-    FROM events.outbox_owed w
-    WHERE w.subscriber = s.subscriber
-        AND w.outbox_id >= sqlc.arg(first_id)::bigint
-        AND w.outbox_id <= sqlc.arg(up_to)::bigint
-        AND (
-            sqlc.arg(state)::text IN ('all', 'unpublished')
-            OR sqlc.arg(state)::text = 'waiting'
-                AND w.next_retry_at < 'infinity'
-                AND w.retry_count = 0
-                AND w.last_error IS NULL
+    FROM (
+        -- Only one of these four scans runs for a list.
+        (
+            SELECT o.* FROM events.outbox_owed o
+            WHERE NOT sqlc.arg(newest)::boolean AND s.stopped_type IS NOT NULL
+                AND COALESCE(o.stopped_type, '') = ANY (ARRAY[s.stopped_type])
+                AND o.subscriber = s.subscriber
+                AND o.outbox_id BETWEEN s.first_id AND s.last_id
+                AND o.next_retry_at = 'infinity' AND COALESCE(o.stopped_type, '') >= ''
+            ORDER BY COALESCE(o.stopped_type, ''), o.outbox_id OFFSET 0
+        ) UNION ALL (
+            SELECT o.* FROM events.outbox_owed o
+            WHERE sqlc.arg(newest)::boolean AND s.stopped_type IS NOT NULL
+                AND COALESCE(o.stopped_type, '') = ANY (ARRAY[s.stopped_type])
+                AND o.subscriber = s.subscriber
+                AND o.outbox_id BETWEEN s.first_id AND s.last_id
+                AND o.next_retry_at = 'infinity' AND COALESCE(o.stopped_type, '') >= ''
+            ORDER BY COALESCE(o.stopped_type, '') DESC, o.outbox_id DESC OFFSET 0
+        ) UNION ALL (
+            SELECT o.* FROM events.outbox_owed o
+            WHERE NOT sqlc.arg(newest)::boolean AND s.stopped_type IS NULL
+                AND o.subscriber = s.subscriber
+                AND o.outbox_id BETWEEN s.first_id AND s.last_id AND o.next_retry_at < 'infinity'
+            ORDER BY o.outbox_id OFFSET 0
+        ) UNION ALL (
+            SELECT o.* FROM events.outbox_owed o
+            WHERE sqlc.arg(newest)::boolean AND s.stopped_type IS NULL
+                AND o.subscriber = s.subscriber
+                AND o.outbox_id BETWEEN s.first_id AND s.last_id AND o.next_retry_at < 'infinity'
+            ORDER BY o.outbox_id DESC OFFSET 0
+        )
+    ) w
+    WHERE (
+            sqlc.arg(state)::text IN ('all', 'unpublished', 'dead')
+            OR sqlc.arg(state)::text = 'waiting' AND w.retry_count = 0 AND w.last_error IS NULL
             OR sqlc.arg(state)::text = 'retrying'
-                AND w.next_retry_at < 'infinity'
                 AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-            OR sqlc.arg(state)::text = 'dead' AND w.next_retry_at = 'infinity'
             OR sqlc.arg(state)::text = 'replayed' AND w.request IS NOT NULL
             OR sqlc.arg(state)::text = 'stoppable' AND (
                 w.next_retry_at < 'infinity' OR w.subscriber = ''
@@ -308,104 +376,6 @@ CROSS JOIN LATERAL (
                 OFFSET 0
             )
         )
-    ORDER BY w.outbox_id
-    LIMIT sqlc.arg(page_size)::bigint
-) m
-WHERE sqlc.narg(subscriber)::text IS NULL
-    OR s.subscriber = sqlc.narg(subscriber)::text;
-
--- name: MatchOwedNewest :many
--- Like MatchOwedOldest, in descending order.
-WITH RECURSIVE
--- names: the distinct subscribers with owed rows, found with one index lookup each.
-names AS (
-    (
-        SELECT f.subscriber
-        FROM events.outbox_owed f
-        ORDER BY f.subscriber
-        LIMIT 1
-    )
-    UNION ALL
-    SELECT (
-        SELECT f.subscriber
-        FROM events.outbox_owed f
-        WHERE f.subscriber > n.subscriber
-        ORDER BY f.subscriber
-        LIMIT 1
-    )
-    FROM names n
-    WHERE n.subscriber IS NOT NULL
-)
-SELECT m.outbox_id
-FROM names s
-CROSS JOIN LATERAL (
-    SELECT w.outbox_id
-    FROM events.outbox_owed w
-    WHERE w.subscriber = s.subscriber
-        AND w.outbox_id >= sqlc.arg(first_id)::bigint
-        AND w.outbox_id <= sqlc.arg(up_to)::bigint
-        AND (
-            sqlc.arg(state)::text IN ('all', 'unpublished')
-            OR sqlc.arg(state)::text = 'waiting'
-                AND w.next_retry_at < 'infinity'
-                AND w.retry_count = 0
-                AND w.last_error IS NULL
-            OR sqlc.arg(state)::text = 'retrying'
-                AND w.next_retry_at < 'infinity'
-                AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-            OR sqlc.arg(state)::text = 'dead' AND w.next_retry_at = 'infinity'
-            OR sqlc.arg(state)::text = 'replayed' AND w.request IS NOT NULL
-            OR sqlc.arg(state)::text = 'stoppable' AND (
-                w.next_retry_at < 'infinity' OR w.subscriber = ''
-                OR w.last_error = sqlc.arg(unwanted)::text
-            )
-        )
-        AND (
-            NOT sqlc.arg(skip_stopped)::boolean OR w.next_retry_at < 'infinity'
-            OR NOT EXISTS (SELECT FROM events.outbox_stop(w.subscriber, w.outbox_id))
-        )
-        AND (
-            sqlc.narg(aggregate_type)::text IS NULL
-            OR w.aggregate_type = sqlc.narg(aggregate_type)::text
-        )
-        AND (
-            sqlc.narg(aggregate_id)::uuid IS NULL
-            OR w.aggregate_id = sqlc.narg(aggregate_id)::uuid
-        )
-        AND (
-            sqlc.narg(error_contains)::text IS NULL
-            OR strpos(lower(w.last_error), lower(sqlc.narg(error_contains)::text)) > 0
-        )
-        AND (
-            sqlc.narg(event_type)::text IS NULL
-                AND sqlc.narg(older_than_us)::bigint IS NULL
-                AND sqlc.narg(newer_than_us)::bigint IS NULL
-            OR EXISTS (
-                SELECT FROM (
-                    SELECT e.event_type, e.occurred_at
-                    FROM events.outbox e
-                    WHERE e.id = w.outbox_id
-                    OFFSET 0
-                ) o
-                WHERE
-                    (
-                        sqlc.narg(event_type)::text IS NULL
-                        OR o.event_type = sqlc.narg(event_type)::text
-                    )
-                    AND (
-                        sqlc.narg(older_than_us)::bigint IS NULL
-                        OR o.occurred_at
-                            < now() - sqlc.narg(older_than_us)::bigint * interval '1 microsecond'
-                    )
-                    AND (
-                        sqlc.narg(newer_than_us)::bigint IS NULL
-                        OR o.occurred_at
-                            >= now() - sqlc.narg(newer_than_us)::bigint * interval '1 microsecond'
-                    )
-                OFFSET 0
-            )
-        )
-    ORDER BY w.outbox_id DESC
     LIMIT sqlc.arg(page_size)::bigint
 ) m
 WHERE sqlc.narg(subscriber)::text IS NULL

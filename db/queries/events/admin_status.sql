@@ -112,35 +112,39 @@ WHERE s.name = ANY (sqlc.arg(subscribers)::text[]);
 -- name: DeadEvents :many
 -- Counts the newest dead letters by subscriber and error, the largest count first. The subscriber
 -- is empty for row failures, and for events that no subscriber wanted. The latter are `unclaimed`.
+-- Withdrawn dead letters come first, without their errors.
 --
 -- An unclaimed event can also be stored as a row failure, which only its error tells apart from a
 -- handler's failure. So the start of that error is a stored format, and only this query reads it.
 -- TestStatusRecognisesUnclaimedEvents runs its writers.
--- Indexes: outbox_dead_idx, outbox_owed_due_idx.
+-- Indexes: outbox_dead_idx, outbox_owed_dead_idx, outbox_stopped_pkey.
 WITH RECURSIVE
--- names: the distinct subscribers with owed rows, found with one index lookup each.
-names AS (
-    (
-        SELECT f.subscriber
-        FROM events.outbox_owed f
-        ORDER BY f.subscriber
-        LIMIT 1
-    )
+-- dead_lists: as in MatchOwed.
+dead_lists AS (
+    SELECT ''::text AS stopped_type, ''::text AS subscriber
     UNION ALL
-    SELECT (
-        SELECT f.subscriber
-        FROM events.outbox_owed f
-        WHERE f.subscriber > n.subscriber
-        ORDER BY f.subscriber
+    SELECT f.stopped_type, f.subscriber
+    FROM dead_lists l
+    CROSS JOIN LATERAL (
+        SELECT COALESCE(o.stopped_type, '') AS stopped_type, o.subscriber
+        FROM events.outbox_owed o
+        WHERE (COALESCE(o.stopped_type, ''), o.subscriber) > (l.stopped_type, l.subscriber)
+            AND o.next_retry_at = 'infinity' AND COALESCE(o.stopped_type, '') >= ''
+        ORDER BY COALESCE(o.stopped_type, ''), o.subscriber
         LIMIT 1
-    )
-    FROM names n
-    WHERE n.subscriber IS NOT NULL
+    ) f
 ),
--- dead: up to `bound` dead letters from the events' rows, and as many for each subscriber.
+-- dead: up to `bound` dead letters from the events' rows, and as many for each list.
 dead AS MATERIALIZED (
     (
-        SELECT ''::text AS subscriber, o.id, o.last_error
+        SELECT
+            ''::text AS subscriber, o.id, o.last_error, true AS in_row,
+            EXISTS (
+                SELECT FROM (
+                    SELECT s.name FROM events.outbox_subscriber s WHERE s.since = 'infinity'
+                    UNION ALL SELECT ''
+                ) reader, events.outbox_stop(reader.name, o.id)
+            ) AS withdrawn
         FROM events.outbox o
         WHERE o.published_at IS NULL
             AND o.next_retry_at = 'infinity'
@@ -150,29 +154,39 @@ dead AS MATERIALIZED (
         LIMIT sqlc.arg(bound)::bigint
     )
     UNION ALL
-    SELECT s.subscriber, w.outbox_id, w.last_error
-    FROM names s
+    SELECT
+        s.subscriber, w.outbox_id, w.last_error, false,
+        s.stopped_type <> '' OR EXISTS (
+            SELECT FROM events.outbox_stop(
+                COALESCE(NULLIF(s.subscriber, 'own-poller'), ''), w.outbox_id
+            )
+        )
+    FROM dead_lists s
     CROSS JOIN LATERAL (
         SELECT o.outbox_id, o.last_error
         FROM events.outbox_owed o
-        WHERE o.subscriber = s.subscriber
-            AND o.next_retry_at >= 'infinity'
-        ORDER BY o.next_retry_at DESC, o.outbox_id DESC
+        WHERE COALESCE(o.stopped_type, '') = ANY (ARRAY[s.stopped_type])
+            AND o.subscriber = s.subscriber
+            AND o.next_retry_at = 'infinity' AND COALESCE(o.stopped_type, '') >= ''
+        ORDER BY COALESCE(o.stopped_type, '') DESC, o.outbox_id DESC
         LIMIT sqlc.arg(bound)::bigint
     ) w
 )
 SELECT
     d.subscriber::text AS subscriber,
-    left(COALESCE(d.last_error, ''), 300)::text AS error,
+    e.error::text AS error,
+    d.withdrawn::boolean AS withdrawn,
+    (d.in_row AND d.withdrawn)::boolean AS withdrawn_in_row,
     count(*) AS events,
     max(d.id)::bigint AS last_id,
-    (
-        d.subscriber::text = ''
-        AND left(COALESCE(d.last_error, ''), 300)::text LIKE 'no subscriber for event type %'
-    )::boolean AS unclaimed
+    (d.subscriber::text = '' AND e.error::text LIKE 'no subscriber for event type %')::boolean
+        AS unclaimed
 FROM dead d
-GROUP BY 1, 2
-ORDER BY events DESC
+CROSS JOIN LATERAL (
+    SELECT CASE WHEN d.withdrawn THEN '' ELSE left(COALESCE(d.last_error, ''), 300) END AS error
+) e
+GROUP BY 1, 2, 3, 4, 7
+ORDER BY withdrawn DESC, events DESC
 LIMIT 1000;
 
 -- name: UnpublishedTypes :many

@@ -61,7 +61,11 @@ WHERE s.name = sqlc.arg(name)::text AND (SELECT count(*) FROM owed) >= 0;
 -- The new name must be unused, so run ForgetSubscriber for it first.
 WITH owed AS (
     UPDATE events.outbox_owed o
-    SET subscriber = sqlc.arg(new_name)::text
+    SET subscriber = sqlc.arg(new_name)::text,
+        stopped_type = CASE WHEN NOT EXISTS (
+            SELECT FROM events.outbox_stopped u
+            WHERE u.outbox_id = o.outbox_id AND u.subscriber = sqlc.arg(new_name)::text
+        ) THEN o.stopped_type END
     WHERE o.subscriber = sqlc.arg(name)::text
 ),
 receipts AS (

@@ -21,6 +21,7 @@ SELECT
 --   unclaimed    The event was a dead letter because no subscriber wanted it.
 --   ceded        A move left the event to another subscriber.
 --   inherited    A move found the event handled, by a merged subscriber or with a receipt.
+--   served       The subscriber has retired, and had received the event through an owed row.
 --
 -- Indexes: outbox_pkey, outbox_subscription_pkey.
 SELECT
@@ -36,7 +37,8 @@ SELECT
     (e.id <@ h.maybe_owed)::boolean AS maybe_owed,
     (e.id <@ h.unclaimed)::boolean AS unclaimed,
     (e.id <@ h.ceded)::boolean AS ceded,
-    (e.id <@ h.inherited)::boolean AS inherited
+    (e.id <@ h.inherited)::boolean AS inherited,
+    (e.id <@ h.served)::boolean AS served
 FROM events.outbox_subscription h, events.outbox e
 WHERE e.id = sqlc.arg(id)::bigint
 ORDER BY h.subscriber, h.recorded_at;

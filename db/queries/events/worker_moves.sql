@@ -145,12 +145,13 @@ HAVING max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}');
 -- Indexes: outbox_pkey, outbox_owed_pkey.
 INSERT INTO events.outbox_owed (
     outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-    next_retry_at, request
+    next_retry_at, request, stopped_type
 )
 SELECT
     u.id, sqlc.arg(subscriber)::text, e.aggregate_type, e.aggregate_id, false,
     COALESCE(w.retry_count, 0), w.last_error, COALESCE(w.next_retry_at, now()),
-    NULLIF(u.request, '00000000-0000-0000-0000-000000000000')
+    NULLIF(u.request, '00000000-0000-0000-0000-000000000000'),
+    CASE u.request WHEN '00000000-0000-0000-0000-000000000000' THEN w.stopped_type END
 FROM (
     SELECT
         unnest(sqlc.arg(ids)::bigint[]) AS id,
@@ -171,7 +172,8 @@ ON CONFLICT (outbox_id, subscriber) DO UPDATE
 SET retry_count = EXCLUDED.retry_count,
     last_error = EXCLUDED.last_error,
     next_retry_at = EXCLUDED.next_retry_at,
-    request = EXCLUDED.request;
+    request = EXCLUDED.request,
+    stopped_type = EXCLUDED.stopped_type;
 
 -- name: MarkEvents :exec
 -- Sets a subscriber's bits for `ids`, and deletes its owed rows and receipts for `finished`. An
@@ -226,6 +228,26 @@ FROM
             UNION ALL SELECT 'inherited', unnest(sqlc.arg(inherited)::bigint[])
         ) u
     ) e
+WHERE s.name = sqlc.arg(subscriber)::text
+GROUP BY s.name, s.group_name;
+
+-- name: RecordServed :exec
+-- Adds a last row to the history of a subscriber without types, with the events that it has
+-- received through owed rows, if there are any.
+-- Index: outbox_mark_pkey.
+INSERT INTO events.outbox_subscription (
+    subscriber, name, group_name, types, published_from, unread, served
+)
+SELECT
+    s.name, s.name, s.group_name, '{}', 'infinity', '{}',
+    range_agg(int8range(e.id, NULLIF(e.id, 9223372036854775807), '[]'))
+FROM events.outbox_subscriber s
+JOIN events.outbox_mark m ON m.subscriber = s.name AND m.served IS NOT NULL
+CROSS JOIN LATERAL (
+    SELECT (m.block << 10) + b.place AS id
+    FROM generate_series(0, 1023) AS b (place)
+    WHERE get_bit(m.served, b.place) = 1
+) e
 WHERE s.name = sqlc.arg(subscriber)::text
 GROUP BY s.name, s.group_name;
 

@@ -23,10 +23,6 @@ CROSS JOIN LATERAL (
     LIMIT 1
 ) a;
 
--- name: HasStops :one
--- Reports whether the table has a row.
-SELECT EXISTS (SELECT FROM events.outbox_stopped);
-
 -- name: StoreStops :exec
 -- Writes the given rows. The arrays are parallel.
 -- Index: outbox_stopped_pkey.
@@ -145,14 +141,15 @@ periods AS (
 )
 INSERT INTO events.outbox_owed AS w (
     outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-    next_retry_at, request
+    next_retry_at, request, stopped_type
 )
 SELECT
     c.id, c.subscriber, o.aggregate_type, o.aggregate_id, false, 10, 'given up by an operator',
-    'infinity', NULLIF(c.request, '00000000-0000-0000-0000-000000000000')
+    'infinity', NULLIF(c.request, '00000000-0000-0000-0000-000000000000'),
+    CASE c.request WHEN '00000000-0000-0000-0000-000000000000' THEN o.event_type END
 FROM chosen c
 CROSS JOIN LATERAL (
-    SELECT e.aggregate_type, e.aggregate_id
+    SELECT e.aggregate_type, e.aggregate_id, e.event_type
     FROM events.outbox e
     WHERE e.id = c.id
     OFFSET 0
@@ -162,4 +159,5 @@ SET onward = false,
     retry_count = GREATEST(w.retry_count, 10),
     last_error = COALESCE(NULLIF(w.last_error, sqlc.arg(unwanted)::text), EXCLUDED.last_error),
     next_retry_at = 'infinity',
-    request = EXCLUDED.request;
+    request = EXCLUDED.request,
+    stopped_type = EXCLUDED.stopped_type;

@@ -95,6 +95,9 @@ func (e Editor) retire(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	if err := e.Queries.RecordServed(ctx, name); err != nil {
+		return err
+	}
 	if err := e.Queries.ForgetSubscriber(ctx, name); err != nil {
 		return err
 	}

@@ -135,7 +135,7 @@ func (h *subscriptionHistory) withRetired(all []Outcome) []Outcome {
 		if timeline == nil || !timeline[0].RecordedAt.Time.Equal(s.RecordedAt.Time) {
 			continue
 		}
-		v := h.verdictFor(eventsdb.SubscribersOfEventRow{Name: s.Subscriber}, timeline)
+		v := h.verdictFor(eventsdb.SubscribersOfEventRow{Name: s.Subscriber, Served: timeline[len(timeline)-1].Served}, timeline)
 		i := slices.IndexFunc(all, func(o Outcome) bool { return o.Subscriber == s.Subscriber })
 		if i < 0 {
 			i = slices.IndexFunc(all, func(o Outcome) bool { return h.wasCalled(o.Subscriber, s.Subscriber) })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/google/uuid"
@@ -52,6 +53,26 @@ func FindWithdrawals(ctx context.Context, db transaction.DB, parts []states.Part
 		}
 	}
 	return found, nil
+}
+
+// FindWithdrawn returns the withdrawn dead letters of the oldest limit events that match f, apart
+// from its state.
+func FindWithdrawn(ctx context.Context, db transaction.DB, f Filter, limit int) (found Withdrawals, err error) {
+	defer errtext.Wrap(&err, "find withdrawals")
+	f.State = states.InWithdrawal
+	found = make(Withdrawals)
+	err = WithScan(ctx, db, f, func(r *states.Roster, filter states.Filter) error {
+		_, err := r.ScanParts(ctx, filter, states.Page{Limit: limit}, math.MaxInt64, func(e states.Event) {
+			for _, l := range e.LackedBy {
+				found[l.Part(e.ID)] = *l.Withdrawal
+			}
+			if e.Withdrawal != nil {
+				found[states.Part{Event: e.ID}] = *e.Withdrawal
+			}
+		})
+		return err
+	})
+	return found, err
 }
 
 // FindStopped returns the deliveries that an action still stops, and that match f apart from its

@@ -122,7 +122,8 @@ func (r *Roster) owedSource(f Filter) Source {
 	}
 	return func(ctx context.Context, s Span, limit int64) (ids []int64, rest Span, err error) {
 		common := f.scanParams(limit)
-		p := eventsdb.MatchOwedOldestParams{
+		p := eventsdb.MatchOwedParams{
+			Newest:        s.descending,
 			FirstID:       s.first,
 			UpTo:          s.last,
 			State:         common.State,
@@ -140,11 +141,7 @@ func (r *Roster) owedSource(f Filter) Source {
 		if f.State == InReplay {
 			p.State = string(InReplay)
 		}
-		if s.descending {
-			ids, err = r.Queries.MatchOwedNewest(ctx, eventsdb.MatchOwedNewestParams(p))
-		} else {
-			ids, err = r.Queries.MatchOwedOldest(ctx, p)
-		}
+		ids, err = r.Queries.MatchOwed(ctx, p)
 		ids, rest = s.take(SortedUnique(ids), limit)
 		return ids, rest, err
 	}

@@ -84,7 +84,7 @@ func TestNeedlessQueriesAreSkipped(t *testing.T) {
 			"shop/mail; 1", scanning(Filter{State: Retrying}),
 			[]string{eventsdb.LookOldest},
 		},
-		{"a list of all events searches no owed rows", "1", scanning(Filter{State: All}), []string{eventsdb.MatchOwedOldest}},
+		{"a list of all events searches no owed rows", "1", scanning(Filter{State: All}), []string{eventsdb.MatchOwed}},
 		{"without owed rows, nothing is held", "shop/mail; 1", scanning(Filter{State: Held}), []string{eventsdb.Followers}},
 		{
 			"owed retries need no full state",

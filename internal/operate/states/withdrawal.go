@@ -93,22 +93,6 @@ func (r *Roster) Replaying(ctx context.Context) (names []string, err error) {
 	return r.Queries.Replaying(ctx, namesOf(owing))
 }
 
-// NewestWithdrawn returns the withdrawn dead letters among those of the newest limit events that
-// have one.
-func (r *Roster) NewestWithdrawn(ctx context.Context, limit int) (withdrawn []Delivery, err error) {
-	exist, err := r.Queries.HasStops(ctx)
-	if err != nil || !exist {
-		return nil, err
-	}
-	_, err = r.ScanParts(ctx, Filter{State: InWithdrawal}, Page{Limit: limit, Newest: true}, int64(limit), func(e Event) {
-		withdrawn = append(withdrawn, e.LackedBy...)
-		if len(e.LackedBy) == 0 {
-			withdrawn = append(withdrawn, Delivery{State: e.State, LastError: e.LastError, FromEventRow: true})
-		}
-	})
-	return withdrawn, err
-}
-
 // Among returns those of the given events whose type, aggregate and age match f.
 func (r *Roster) Among(ctx context.Context, f Filter, ids []int64) ([]int64, error) {
 	f.ErrorContains = ""

@@ -23,8 +23,6 @@ type facts struct {
 	UsedAttempts map[string]int
 	// NewestDead holds the newest dead letters, grouped by subscriber and error.
 	NewestDead []eventsdb.DeadEventsRow
-	// WithdrawnDead holds those of the newest dead letters that an operator has withdrawn.
-	WithdrawnDead []states.Delivery
 	// Replayed names the subscribers that get a replay or resend.
 	Replayed []string
 	// IDs holds the lowest and the highest event id.
@@ -80,10 +78,6 @@ func readFacts(ctx context.Context, q *eventsdb.Queries, f *facts) (err error) {
 		f.NewestDead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
 		if err != nil {
 			return fmt.Errorf("read the dead letters: %w", err)
-		}
-		f.WithdrawnDead, err = f.NewestWithdrawn(ctx, ProblemsAtMost+1)
-		if err != nil {
-			return fmt.Errorf("find the withdrawn events: %w", err)
 		}
 	}
 	f.Replayed, err = f.Replaying(ctx)

@@ -2,7 +2,6 @@ package status
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -18,14 +17,13 @@ const unclaimedText = "An event becomes a dead letter if its type has no subscri
 
 // withdrawnOf counts the withdrawn dead letters of a subscriber, or of all if name is empty.
 func (f *facts) withdrawnOf(name string) (n int64) {
-	if name == "" {
-		return min(int64(len(f.WithdrawnDead)), f.Total.Dead)
-	}
-	isLone := len(f.WithdrawnDead) > 0 && name == f.LoneRowReader()
-	for _, l := range f.WithdrawnDead {
-		if l.Subscriber == name || l.Subscriber == "" && l.FromEventRow && isLone {
-			n++
+	for _, d := range f.NewestDead {
+		if d.Withdrawn && (name == "" || d.Subscriber == name || d.WithdrawnInRow && f.Member(name).IsRowReader()) {
+			n += d.Events
 		}
+	}
+	if name == "" {
+		return min(n, f.Total.Dead)
 	}
 	return min(n, f.PerSubscriber[name].Dead)
 }
@@ -46,33 +44,21 @@ func (f *facts) withdrawnProblems() []Problem {
 	}}
 }
 
-// failedDead returns f.Dead without the withdrawn dead letters.
-func (f *facts) failedDead() (failed []eventsdb.DeadEventsRow) {
-	withdrawn := make(map[subscriberError]int64)
-	for _, l := range f.WithdrawnDead {
-		withdrawn[subscriberError{l.Part(0).Subscriber, fmt.Sprintf("%.300s", l.LastError)}]++
-	}
-	for _, d := range f.NewestDead {
-		n := withdrawn[subscriberError{d.Subscriber, d.Error}]
-		d.Events -= n
-		if n > 0 {
-			d.LastID = 0 // It may be a withdrawn one.
-		}
-		if d.Events > 0 {
-			failed = append(failed, d)
-		}
-	}
-	return failed
-}
-
 // deadLetterProblems returns one problem for all dead letters that are not withdrawn, or nil if
 // there are none.
 func (f *facts) deadLetterProblems() []Problem {
 	n := f.Total.Dead - f.withdrawnOf("")
+	dead := slices.DeleteFunc(slices.Clone(f.NewestDead), func(d eventsdb.DeadEventsRow) bool { return d.Withdrawn })
+	if f.Total.DeadCapped { // Withdrawn dead letters may have used up the count.
+		var listed int64
+		for _, d := range dead {
+			listed += d.Events
+		}
+		n = max(n, min(listed, f.Total.Dead))
+	}
 	if n == 0 {
 		return nil
 	}
-	dead := f.failedDead()
 	p := Problem{
 		Kind:   ProblemDead,
 		Events: n,

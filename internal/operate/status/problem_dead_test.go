@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -94,9 +93,7 @@ func TestDeadLettersAreCountedBySubscriberAndCause(t *testing.T) {
 func withdrawn(n int, subscriber, lastError string) fact {
 	return func(o *outbox) {
 		deadLetters(int64(n), subscriber, lastError)(o)
-		for range n {
-			o.WithdrawnDead = append(o.WithdrawnDead, states.Delivery{Subscriber: subscriber, LastError: lastError})
-		}
+		o.NewestDead[len(o.NewestDead)-1].Withdrawn = true
 	}
 }
 
@@ -112,6 +109,14 @@ func TestWithdrawnEvents(t *testing.T) {
 			given{withdrawn(300, "mail", "given up"), deadLetters(2, "mail", "gone")},
 			"dead withdrawn",
 			says{"2 dead letters", "[events 2][filter dead][2× mail: gone]", "300 withdrawn events", "!given up"},
+		},
+		"many of them hide no failure": {
+			given{withdrawn(ProblemsAtMost+1, "mail", "given up"), deadLetters(2, "mail", "gone"), func(o *outbox) {
+				o.Total.Dead = ProblemsAtMost + 1
+				o.Total.DeadCapped = true
+			}},
+			"dead withdrawn",
+			says{"[events 2][filter dead][2× mail: gone]"},
 		},
 		"a passed event without an error has a cause": {
 			given{deadLetters(1, "", "")}, "dead", says{"[1× given up by an operator]"},

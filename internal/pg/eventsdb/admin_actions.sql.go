@@ -743,7 +743,7 @@ func (q *Queries) RedriveBatch(ctx context.Context, ids []int64) error {
 
 const RedriveOwed = `-- name: RedriveOwed :many
 UPDATE events.outbox_owed w
-SET next_retry_at = CASE
+SET stopped_type = NULL, next_retry_at = CASE
     WHEN w.subscriber = '' THEN w.next_retry_at
     ELSE now() - r.from_end * interval '1 microsecond'
 END

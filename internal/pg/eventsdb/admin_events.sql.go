@@ -513,15 +513,10 @@ func (q *Queries) LookOldest(ctx context.Context, arg LookOldestParams) (LookOld
 	return i, err
 }
 
-const MatchOwedNewest = `-- name: MatchOwedNewest :many
+const MatchOwed = `-- name: MatchOwed :many
 WITH RECURSIVE
 names AS (
-    (
-        SELECT f.subscriber
-        FROM events.outbox_owed f
-        ORDER BY f.subscriber
-        LIMIT 1
-    )
+    (SELECT f.subscriber FROM events.outbox_owed f ORDER BY f.subscriber LIMIT 1)
     UNION ALL
     SELECT (
         SELECT f.subscriber
@@ -532,51 +527,121 @@ names AS (
     )
     FROM names n
     WHERE n.subscriber IS NOT NULL
+),
+dead_lists AS (
+    SELECT ''::text AS stopped_type, ''::text AS subscriber
+    UNION ALL
+    SELECT f.stopped_type, f.subscriber
+    FROM dead_lists l
+    CROSS JOIN LATERAL (
+        SELECT COALESCE(o.stopped_type, '') AS stopped_type, o.subscriber
+        FROM events.outbox_owed o
+        WHERE (COALESCE(o.stopped_type, ''), o.subscriber) > (l.stopped_type, l.subscriber)
+            AND o.next_retry_at = 'infinity' AND COALESCE(o.stopped_type, '') >= ''
+        ORDER BY COALESCE(o.stopped_type, ''), o.subscriber
+        LIMIT 1
+    ) f
+),
+lists AS (
+    SELECT
+        d.subscriber, d.stopped_type,
+        $13::bigint AS first_id, $14::bigint AS last_id
+    FROM dead_lists d
+    WHERE $2::text NOT IN ('waiting', 'retrying')
+        AND (
+            d.stopped_type = ''
+            OR $2::text NOT IN ('replayed', 'stoppable')
+                AND NOT $4::boolean
+                AND d.stopped_type = COALESCE($8::text, d.stopped_type)
+        )
+    UNION ALL
+    SELECT
+        n.subscriber, NULL,
+        GREATEST($13::bigint, few.first_id),
+        LEAST($14::bigint, few.last_id)
+    FROM names n
+    CROSS JOIN LATERAL (
+        SELECT
+            count(*) AS found,
+            CASE WHEN count(*) < 1000 THEN min(x.outbox_id) END AS first_id,
+            CASE WHEN count(*) < 1000 THEN max(x.outbox_id) END AS last_id
+        FROM (
+            SELECT o.outbox_id
+            FROM events.outbox_owed o
+            WHERE o.subscriber = n.subscriber AND o.next_retry_at < 'infinity'
+            ORDER BY o.next_retry_at
+            LIMIT 1000
+        ) x
+    ) few
+    WHERE $2::text <> 'dead' AND few.found > 0
 )
 SELECT m.outbox_id
-FROM names s
+FROM lists s
 CROSS JOIN LATERAL (
     SELECT w.outbox_id
-    FROM events.outbox_owed w
-    WHERE w.subscriber = s.subscriber
-        AND w.outbox_id >= $1::bigint
-        AND w.outbox_id <= $2::bigint
-        AND (
-            $3::text IN ('all', 'unpublished')
-            OR $3::text = 'waiting'
-                AND w.next_retry_at < 'infinity'
-                AND w.retry_count = 0
-                AND w.last_error IS NULL
-            OR $3::text = 'retrying'
-                AND w.next_retry_at < 'infinity'
+    FROM (
+        -- Only one of these four scans runs for a list.
+        (
+            SELECT o.outbox_id, o.subscriber, o.aggregate_type, o.aggregate_id, o.onward, o.retry_count, o.last_error, o.next_retry_at, o.request, o.stopped_type FROM events.outbox_owed o
+            WHERE NOT $1::boolean AND s.stopped_type IS NOT NULL
+                AND COALESCE(o.stopped_type, '') = ANY (ARRAY[s.stopped_type])
+                AND o.subscriber = s.subscriber
+                AND o.outbox_id BETWEEN s.first_id AND s.last_id
+                AND o.next_retry_at = 'infinity' AND COALESCE(o.stopped_type, '') >= ''
+            ORDER BY COALESCE(o.stopped_type, ''), o.outbox_id OFFSET 0
+        ) UNION ALL (
+            SELECT o.outbox_id, o.subscriber, o.aggregate_type, o.aggregate_id, o.onward, o.retry_count, o.last_error, o.next_retry_at, o.request, o.stopped_type FROM events.outbox_owed o
+            WHERE $1::boolean AND s.stopped_type IS NOT NULL
+                AND COALESCE(o.stopped_type, '') = ANY (ARRAY[s.stopped_type])
+                AND o.subscriber = s.subscriber
+                AND o.outbox_id BETWEEN s.first_id AND s.last_id
+                AND o.next_retry_at = 'infinity' AND COALESCE(o.stopped_type, '') >= ''
+            ORDER BY COALESCE(o.stopped_type, '') DESC, o.outbox_id DESC OFFSET 0
+        ) UNION ALL (
+            SELECT o.outbox_id, o.subscriber, o.aggregate_type, o.aggregate_id, o.onward, o.retry_count, o.last_error, o.next_retry_at, o.request, o.stopped_type FROM events.outbox_owed o
+            WHERE NOT $1::boolean AND s.stopped_type IS NULL
+                AND o.subscriber = s.subscriber
+                AND o.outbox_id BETWEEN s.first_id AND s.last_id AND o.next_retry_at < 'infinity'
+            ORDER BY o.outbox_id OFFSET 0
+        ) UNION ALL (
+            SELECT o.outbox_id, o.subscriber, o.aggregate_type, o.aggregate_id, o.onward, o.retry_count, o.last_error, o.next_retry_at, o.request, o.stopped_type FROM events.outbox_owed o
+            WHERE $1::boolean AND s.stopped_type IS NULL
+                AND o.subscriber = s.subscriber
+                AND o.outbox_id BETWEEN s.first_id AND s.last_id AND o.next_retry_at < 'infinity'
+            ORDER BY o.outbox_id DESC OFFSET 0
+        )
+    ) w
+    WHERE (
+            $2::text IN ('all', 'unpublished', 'dead')
+            OR $2::text = 'waiting' AND w.retry_count = 0 AND w.last_error IS NULL
+            OR $2::text = 'retrying'
                 AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-            OR $3::text = 'dead' AND w.next_retry_at = 'infinity'
-            OR $3::text = 'replayed' AND w.request IS NOT NULL
-            OR $3::text = 'stoppable' AND (
+            OR $2::text = 'replayed' AND w.request IS NOT NULL
+            OR $2::text = 'stoppable' AND (
                 w.next_retry_at < 'infinity' OR w.subscriber = ''
-                OR w.last_error = $4::text
+                OR w.last_error = $3::text
             )
         )
         AND (
-            NOT $5::boolean OR w.next_retry_at < 'infinity'
+            NOT $4::boolean OR w.next_retry_at < 'infinity'
             OR NOT EXISTS (SELECT FROM events.outbox_stop(w.subscriber, w.outbox_id))
         )
         AND (
-            $6::text IS NULL
-            OR w.aggregate_type = $6::text
+            $5::text IS NULL
+            OR w.aggregate_type = $5::text
         )
         AND (
-            $7::uuid IS NULL
-            OR w.aggregate_id = $7::uuid
+            $6::uuid IS NULL
+            OR w.aggregate_id = $6::uuid
+        )
+        AND (
+            $7::text IS NULL
+            OR strpos(lower(w.last_error), lower($7::text)) > 0
         )
         AND (
             $8::text IS NULL
-            OR strpos(lower(w.last_error), lower($8::text)) > 0
-        )
-        AND (
-            $9::text IS NULL
+                AND $9::bigint IS NULL
                 AND $10::bigint IS NULL
-                AND $11::bigint IS NULL
             OR EXISTS (
                 SELECT FROM (
                     SELECT e.event_type, e.occurred_at
@@ -586,32 +651,30 @@ CROSS JOIN LATERAL (
                 ) o
                 WHERE
                     (
-                        $9::text IS NULL
-                        OR o.event_type = $9::text
+                        $8::text IS NULL
+                        OR o.event_type = $8::text
+                    )
+                    AND (
+                        $9::bigint IS NULL
+                        OR o.occurred_at
+                            < now() - $9::bigint * interval '1 microsecond'
                     )
                     AND (
                         $10::bigint IS NULL
                         OR o.occurred_at
-                            < now() - $10::bigint * interval '1 microsecond'
-                    )
-                    AND (
-                        $11::bigint IS NULL
-                        OR o.occurred_at
-                            >= now() - $11::bigint * interval '1 microsecond'
+                            >= now() - $10::bigint * interval '1 microsecond'
                     )
                 OFFSET 0
             )
         )
-    ORDER BY w.outbox_id DESC
-    LIMIT $12::bigint
+    LIMIT $11::bigint
 ) m
-WHERE $13::text IS NULL
-    OR s.subscriber = $13::text
+WHERE $12::text IS NULL
+    OR s.subscriber = $12::text
 `
 
-type MatchOwedNewestParams struct {
-	FirstID       int64
-	UpTo          int64
+type MatchOwedParams struct {
+	Newest        bool
 	State         string
 	Unwanted      string
 	SkipStopped   bool
@@ -623,166 +686,22 @@ type MatchOwedNewestParams struct {
 	NewerThanUs   *int64
 	PageSize      int64
 	Subscriber    *string
-}
-
-// Like MatchOwedOldest, in descending order.
-// names: the distinct subscribers with owed rows, found with one index lookup each.
-func (q *Queries) MatchOwedNewest(ctx context.Context, arg MatchOwedNewestParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, MatchOwedNewest,
-		arg.FirstID,
-		arg.UpTo,
-		arg.State,
-		arg.Unwanted,
-		arg.SkipStopped,
-		arg.AggregateType,
-		arg.AggregateID,
-		arg.ErrorContains,
-		arg.EventType,
-		arg.OlderThanUs,
-		arg.NewerThanUs,
-		arg.PageSize,
-		arg.Subscriber,
-	)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	items := []int64{}
-	for rows.Next() {
-		var outbox_id int64
-		if err := rows.Scan(&outbox_id); err != nil {
-			return nil, err
-		}
-		items = append(items, outbox_id)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	return items, nil
-}
-
-const MatchOwedOldest = `-- name: MatchOwedOldest :many
-WITH RECURSIVE
-names AS (
-    (
-        SELECT f.subscriber
-        FROM events.outbox_owed f
-        ORDER BY f.subscriber
-        LIMIT 1
-    )
-    UNION ALL
-    SELECT (
-        SELECT f.subscriber
-        FROM events.outbox_owed f
-        WHERE f.subscriber > n.subscriber
-        ORDER BY f.subscriber
-        LIMIT 1
-    )
-    FROM names n
-    WHERE n.subscriber IS NOT NULL
-)
-SELECT m.outbox_id
-FROM names s
-CROSS JOIN LATERAL (
-    SELECT w.outbox_id
-    FROM events.outbox_owed w
-    WHERE w.subscriber = s.subscriber
-        AND w.outbox_id >= $1::bigint
-        AND w.outbox_id <= $2::bigint
-        AND (
-            $3::text IN ('all', 'unpublished')
-            OR $3::text = 'waiting'
-                AND w.next_retry_at < 'infinity'
-                AND w.retry_count = 0
-                AND w.last_error IS NULL
-            OR $3::text = 'retrying'
-                AND w.next_retry_at < 'infinity'
-                AND (w.retry_count > 0 OR w.last_error IS NOT NULL)
-            OR $3::text = 'dead' AND w.next_retry_at = 'infinity'
-            OR $3::text = 'replayed' AND w.request IS NOT NULL
-            OR $3::text = 'stoppable' AND (
-                w.next_retry_at < 'infinity' OR w.subscriber = ''
-                OR w.last_error = $4::text
-            )
-        )
-        AND (
-            NOT $5::boolean OR w.next_retry_at < 'infinity'
-            OR NOT EXISTS (SELECT FROM events.outbox_stop(w.subscriber, w.outbox_id))
-        )
-        AND (
-            $6::text IS NULL
-            OR w.aggregate_type = $6::text
-        )
-        AND (
-            $7::uuid IS NULL
-            OR w.aggregate_id = $7::uuid
-        )
-        AND (
-            $8::text IS NULL
-            OR strpos(lower(w.last_error), lower($8::text)) > 0
-        )
-        AND (
-            $9::text IS NULL
-                AND $10::bigint IS NULL
-                AND $11::bigint IS NULL
-            OR EXISTS (
-                SELECT FROM (
-                    SELECT e.event_type, e.occurred_at
-                    FROM events.outbox e
-                    WHERE e.id = w.outbox_id
-                    OFFSET 0
-                ) o
-                WHERE
-                    (
-                        $9::text IS NULL
-                        OR o.event_type = $9::text
-                    )
-                    AND (
-                        $10::bigint IS NULL
-                        OR o.occurred_at
-                            < now() - $10::bigint * interval '1 microsecond'
-                    )
-                    AND (
-                        $11::bigint IS NULL
-                        OR o.occurred_at
-                            >= now() - $11::bigint * interval '1 microsecond'
-                    )
-                OFFSET 0
-            )
-        )
-    ORDER BY w.outbox_id
-    LIMIT $12::bigint
-) m
-WHERE $13::text IS NULL
-    OR s.subscriber = $13::text
-`
-
-type MatchOwedOldestParams struct {
 	FirstID       int64
 	UpTo          int64
-	State         string
-	Unwanted      string
-	SkipStopped   bool
-	AggregateType *string
-	AggregateID   uuid.NullUUID
-	ErrorContains *string
-	EventType     *string
-	OlderThanUs   *int64
-	NewerThanUs   *int64
-	PageSize      int64
-	Subscriber    *string
 }
 
-// Returns the event ids of the oldest owed rows that match a filter, up to page_size for each
-// subscriber. The state 'waiting' selects rows that have not failed, such as those of a replay.
+// Returns the event ids of the oldest or newest owed rows that match a filter, up to page_size for
+// each list. The state 'waiting' selects rows that have not failed, such as those of a replay.
 // 'stoppable' leaves out the dead letters that no deploy would revive.
-// Indexes: outbox_owed_due_idx for names and dead letters, outbox_owed_pkey, and outbox_pkey for a
+// Indexes: outbox_owed_dead_idx, outbox_owed_due_idx, outbox_owed_pkey, and outbox_pkey for a
 // filter by type or age.
 // names: the distinct subscribers with owed rows, found with one index lookup each.
-func (q *Queries) MatchOwedOldest(ctx context.Context, arg MatchOwedOldestParams) ([]int64, error) {
-	rows, err := q.db.Query(ctx, MatchOwedOldest,
-		arg.FirstID,
-		arg.UpTo,
+// dead_lists: the same for the pairs of stopped_type and subscriber among the dead letters.
+// lists: the dead letters by subscriber and stopped_type, and each subscriber's other rows. If
+// those are few, their ids limit the scan, which would otherwise pass over all dead letters.
+func (q *Queries) MatchOwed(ctx context.Context, arg MatchOwedParams) ([]int64, error) {
+	rows, err := q.db.Query(ctx, MatchOwed,
+		arg.Newest,
 		arg.State,
 		arg.Unwanted,
 		arg.SkipStopped,
@@ -794,6 +713,8 @@ func (q *Queries) MatchOwedOldest(ctx context.Context, arg MatchOwedOldestParams
 		arg.NewerThanUs,
 		arg.PageSize,
 		arg.Subscriber,
+		arg.FirstID,
+		arg.UpTo,
 	)
 	if err != nil {
 		return nil, err

@@ -184,7 +184,11 @@ func (q *Queries) RenameAttempts(ctx context.Context, arg RenameAttemptsParams) 
 const RenameSubscriber = `-- name: RenameSubscriber :exec
 WITH owed AS (
     UPDATE events.outbox_owed o
-    SET subscriber = $1::text
+    SET subscriber = $1::text,
+        stopped_type = CASE WHEN NOT EXISTS (
+            SELECT FROM events.outbox_stopped u
+            WHERE u.outbox_id = o.outbox_id AND u.subscriber = $1::text
+        ) THEN o.stopped_type END
     WHERE o.subscriber = $2::text
 ),
 receipts AS (

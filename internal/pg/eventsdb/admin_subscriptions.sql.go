@@ -159,7 +159,8 @@ SELECT
     (e.id <@ h.maybe_owed)::boolean AS maybe_owed,
     (e.id <@ h.unclaimed)::boolean AS unclaimed,
     (e.id <@ h.ceded)::boolean AS ceded,
-    (e.id <@ h.inherited)::boolean AS inherited
+    (e.id <@ h.inherited)::boolean AS inherited,
+    (e.id <@ h.served)::boolean AS served
 FROM events.outbox_subscription h, events.outbox e
 WHERE e.id = $1::bigint
 ORDER BY h.subscriber, h.recorded_at
@@ -183,6 +184,7 @@ type SubscriptionsOfEventRow struct {
 	Unclaimed    bool
 	Ceded        bool
 	Inherited    bool
+	Served       bool
 }
 
 // Returns the whole history, with the state that one event had when each row was recorded.
@@ -194,6 +196,7 @@ type SubscriptionsOfEventRow struct {
 //	unclaimed    The event was a dead letter because no subscriber wanted it.
 //	ceded        A move left the event to another subscriber.
 //	inherited    A move found the event handled, by a merged subscriber or with a receipt.
+//	served       The subscriber has retired, and had received the event through an owed row.
 //
 // Indexes: outbox_pkey, outbox_subscription_pkey.
 func (q *Queries) SubscriptionsOfEvent(ctx context.Context, id int64) ([]SubscriptionsOfEventRow, error) {
@@ -223,6 +226,7 @@ func (q *Queries) SubscriptionsOfEvent(ctx context.Context, id int64) ([]Subscri
 			&i.Unclaimed,
 			&i.Ceded,
 			&i.Inherited,
+			&i.Served,
 		); err != nil {
 			return nil, err
 		}

@@ -119,12 +119,13 @@ func (q *Queries) MayMove(ctx context.Context) (bool, error) {
 const OweMoved = `-- name: OweMoved :exec
 INSERT INTO events.outbox_owed (
     outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-    next_retry_at, request
+    next_retry_at, request, stopped_type
 )
 SELECT
     u.id, $1::text, e.aggregate_type, e.aggregate_id, false,
     COALESCE(w.retry_count, 0), w.last_error, COALESCE(w.next_retry_at, now()),
-    NULLIF(u.request, '00000000-0000-0000-0000-000000000000')
+    NULLIF(u.request, '00000000-0000-0000-0000-000000000000'),
+    CASE u.request WHEN '00000000-0000-0000-0000-000000000000' THEN w.stopped_type END
 FROM (
     SELECT
         unnest($2::bigint[]) AS id,
@@ -135,7 +136,7 @@ CROSS JOIN LATERAL (
     SELECT i.aggregate_type, i.aggregate_id FROM events.outbox i WHERE i.id = u.id OFFSET 0
 ) e
 LEFT JOIN LATERAL (
-    SELECT o.outbox_id, o.subscriber, o.aggregate_type, o.aggregate_id, o.onward, o.retry_count, o.last_error, o.next_retry_at, o.request
+    SELECT o.outbox_id, o.subscriber, o.aggregate_type, o.aggregate_id, o.onward, o.retry_count, o.last_error, o.next_retry_at, o.request, o.stopped_type
     FROM events.outbox_owed o
     WHERE o.outbox_id = ANY (ARRAY[u.id]) AND o.subscriber || '' = u.giver
     ORDER BY o.outbox_id
@@ -145,7 +146,8 @@ ON CONFLICT (outbox_id, subscriber) DO UPDATE
 SET retry_count = EXCLUDED.retry_count,
     last_error = EXCLUDED.last_error,
     next_retry_at = EXCLUDED.next_retry_at,
-    request = EXCLUDED.request
+    request = EXCLUDED.request,
+    stopped_type = EXCLUDED.stopped_type
 `
 
 type OweMovedParams struct {
@@ -336,6 +338,32 @@ func (q *Queries) RecordMove(ctx context.Context, arg RecordMoveParams) error {
 		arg.Inherited,
 		arg.Subscriber,
 	)
+	return err
+}
+
+const RecordServed = `-- name: RecordServed :exec
+INSERT INTO events.outbox_subscription (
+    subscriber, name, group_name, types, published_from, unread, served
+)
+SELECT
+    s.name, s.name, s.group_name, '{}', 'infinity', '{}',
+    range_agg(int8range(e.id, NULLIF(e.id, 9223372036854775807), '[]'))
+FROM events.outbox_subscriber s
+JOIN events.outbox_mark m ON m.subscriber = s.name AND m.served IS NOT NULL
+CROSS JOIN LATERAL (
+    SELECT (m.block << 10) + b.place AS id
+    FROM generate_series(0, 1023) AS b (place)
+    WHERE get_bit(m.served, b.place) = 1
+) e
+WHERE s.name = $1::text
+GROUP BY s.name, s.group_name
+`
+
+// Adds a last row to the history of a subscriber without types, with the events that it has
+// received through owed rows, if there are any.
+// Index: outbox_mark_pkey.
+func (q *Queries) RecordServed(ctx context.Context, subscriber string) error {
+	_, err := q.db.Exec(ctx, RecordServed, subscriber)
 	return err
 }
 

@@ -57,18 +57,6 @@ func (q *Queries) EverSubscribed(ctx context.Context, ids []int64) ([]EverSubscr
 	return items, nil
 }
 
-const HasStops = `-- name: HasStops :one
-SELECT EXISTS (SELECT FROM events.outbox_stopped)
-`
-
-// Reports whether the table has a row.
-func (q *Queries) HasStops(ctx context.Context) (bool, error) {
-	row := q.db.QueryRow(ctx, HasStops)
-	var exists bool
-	err := row.Scan(&exists)
-	return exists, err
-}
-
 const MakeDead = `-- name: MakeDead :exec
 WITH
 chosen AS MATERIALIZED (
@@ -99,14 +87,15 @@ periods AS (
 )
 INSERT INTO events.outbox_owed AS w (
     outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, last_error,
-    next_retry_at, request
+    next_retry_at, request, stopped_type
 )
 SELECT
     c.id, c.subscriber, o.aggregate_type, o.aggregate_id, false, 10, 'given up by an operator',
-    'infinity', NULLIF(c.request, '00000000-0000-0000-0000-000000000000')
+    'infinity', NULLIF(c.request, '00000000-0000-0000-0000-000000000000'),
+    CASE c.request WHEN '00000000-0000-0000-0000-000000000000' THEN o.event_type END
 FROM chosen c
 CROSS JOIN LATERAL (
-    SELECT e.aggregate_type, e.aggregate_id
+    SELECT e.aggregate_type, e.aggregate_id, e.event_type
     FROM events.outbox e
     WHERE e.id = c.id
     OFFSET 0
@@ -116,7 +105,8 @@ SET onward = false,
     retry_count = GREATEST(w.retry_count, 10),
     last_error = COALESCE(NULLIF(w.last_error, $1::text), EXCLUDED.last_error),
     next_retry_at = 'infinity',
-    request = EXCLUDED.request
+    request = EXCLUDED.request,
+    stopped_type = EXCLUDED.stopped_type
 `
 
 type MakeDeadParams struct {

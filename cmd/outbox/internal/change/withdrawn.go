@@ -19,17 +19,13 @@ import (
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
-// maxSkipped is the number of skipped events at which a command stops counting them.
-const maxSkipped = 10_000
+// maxSkipped is the number of skipped events at which a command stops counting them. Counting that
+// many takes about as long as the rest of a dry run.
+const maxSkipped = 3_000
 
 // noteWithdrawn adds the withdrawn dead letters that match f to s.skipped.
 func (s *selection) noteWithdrawn(ctx context.Context, conn *pgx.Conn, f inspect.Filter) error {
-	f.State = states.InWithdrawal
-	parts, err := inspect.FindOldest(ctx, conn, f, maxSkipped)
-	if err != nil {
-		return err
-	}
-	withdrawn, err := inspect.FindWithdrawals(ctx, conn, parts)
+	withdrawn, err := inspect.FindWithdrawn(ctx, conn, f, maxSkipped)
 	maps.Copy(s.skipped, withdrawn)
 	return err
 }

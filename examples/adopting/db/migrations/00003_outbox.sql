@@ -1065,11 +1065,16 @@ CREATE TABLE events.outbox_owed (
     last_error      TEXT,
     next_retry_at   TIMESTAMPTZ NOT NULL DEFAULT NOW(),  -- infinity: a dead letter
     request         UUID,              -- the replay or resend; NULL for a first delivery
+    stopped_type    TEXT,              -- see outbox_owed_dead_idx
     PRIMARY KEY (outbox_id, subscriber)
 );
 
 CREATE INDEX outbox_owed_due_idx
 ON events.outbox_owed (subscriber, next_retry_at, outbox_id);
+
+CREATE INDEX outbox_owed_dead_idx
+ON events.outbox_owed (COALESCE(stopped_type, ''), subscriber, outbox_id)
+WHERE next_retry_at = 'infinity' AND COALESCE(stopped_type, '') >= '';
 
 CREATE INDEX outbox_owed_aggregate_idx
 ON events.outbox_owed (aggregate_type, aggregate_id, subscriber, outbox_id)
@@ -2733,6 +2738,7 @@ CREATE TABLE events.outbox_subscription (
     unclaimed       INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- the events that had no subscriber
     ceded           INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- left to another subscriber by a move
     inherited       INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- handled before a move
+    served          INT8MULTIRANGE NOT NULL DEFAULT '{}',  -- outbox_mark.served, at the retirement
     PRIMARY KEY (subscriber, recorded_at)
 );
 

@@ -97,7 +97,7 @@ func (m *model) contradiction(s *subscriber, e *event, o delivery.Outcome) strin
 		return "nobody has discarded it"
 	case o.Answer == delivery.Delivered && !s.handled[e]:
 		return "it is not booked"
-	case o.Answer == delivery.NotSubscribed && s.handled[e] && !e.backfilled:
+	case o.Answer == delivery.NotSubscribed && s.handled[e]:
 		return "it is booked"
 	case o.Answer == delivery.NotSubscribed && d.duty == must:
 		return "it is owed"

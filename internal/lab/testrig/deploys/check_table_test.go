@@ -33,6 +33,16 @@ func (p *player) checkTable() error {
 	if err != nil {
 		return err
 	}
+	var hidden []int64
+	err = p.db.Pool.QueryRow(p.ctx, `SELECT array_agg(outbox_id) FROM events.outbox_owed
+		WHERE stopped_type IS NOT NULL AND (next_retry_at < 'infinity' OR request IS NOT NULL
+			OR NOT EXISTS (SELECT FROM events.outbox_stop(subscriber, outbox_id)))`).Scan(&hidden)
+	if err != nil {
+		return err
+	}
+	if len(hidden) > 0 {
+		return fmt.Errorf("%w: events %v have a stopped_type, but are no stopped first deliveries", errTable, hidden)
+	}
 	var published []int64
 	for _, row := range table.Rows {
 		if row.InArchivable {

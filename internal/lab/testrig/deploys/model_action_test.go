@@ -78,7 +78,6 @@ func (m *model) bookAfterAction(s *subscriber, e *event, by *replica) (bool, err
 	if s.halted && w == nil {
 		return true, fmt.Errorf("%w: %s by %s", errPaused, e, s.name)
 	}
-	e.backfilled = e.backfilled || !s.handled[e] && w == nil
 	s.noteBooking(e)
 	return true, nil
 }

@@ -23,7 +23,8 @@ func (m *model) announce(r release) {
 func (m *model) standBy(r release, d duty) {
 	for _, t := range eventTypes {
 		for _, s := range m.adders(r, t) {
-			if s.types[t] { // It is missing, so its events wait already.
+			hasType := func(o *subscriber) bool { return o.types[t] && !o.running }
+			if s.types[t] || slices.ContainsFunc(m.formerSelves(r, s.name), hasType) { // The events wait for a missing subscriber.
 				continue
 			}
 			m.offerEarlier(s, t)

@@ -44,13 +44,12 @@ type event struct {
 	stranded bool // it has lacked a subscriber, or may have been queued for one that lacks its type
 	audited  bool // it was committed after the group had begun its audit
 
-	bookings   int
-	reordered  bool // a withdrawal has let later events overtake it
-	orphaned   bool // it was withdrawn without a subscriber, so nobody gets it
-	discarded  bool // an operator has discarded a withdrawn delivery
-	backfilled bool // a replay or resend has given it to a subscriber that did not owe it
-	merged     bool // a merge or move may have counted an earlier booking for another subscriber
-	blurred    bool // see [model.blur]
+	bookings  int
+	reordered bool // a withdrawal has let later events overtake it
+	orphaned  bool // it was withdrawn without a subscriber, so nobody gets it
+	discarded bool // an operator has discarded a withdrawn delivery
+	merged    bool // a merge or move may have counted an earlier booking for another subscriber
+	blurred   bool // see [model.blur]
 }
 
 func (e *event) String() string {

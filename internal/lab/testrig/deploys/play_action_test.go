@@ -27,7 +27,15 @@ func (p *player) act(s step) error {
 	if err != nil {
 		return err
 	}
+	err = p.awaitPauses()
+	if err != nil {
+		return err
+	}
 	err = p.eventually(p.checkIdle)
+	if err != nil {
+		return err
+	}
+	err = p.judgeBookings(nil)
 	if err != nil {
 		return err
 	}
@@ -57,6 +65,19 @@ func (p *player) act(s step) error {
 	}
 	p.relapse(verb(s.arg(0)) == reject)
 	return nil
+}
+
+// awaitPauses returns once the workers have noticed the pauses. It holds each paused subscriber, by
+// passing an event that does not exist.
+func (p *player) awaitPauses() error {
+	var parts []admin.Part
+	for _, s := range p.model.all() {
+		if s.paused && !s.halted && !p.isBusy() {
+			parts = append(parts, admin.Part{Event: -1, Subscriber: p.stored(s.name)})
+		}
+	}
+	_, err := actions.Pass(p.ctx, p.db.Pool, parts, byOperator)
+	return refused(err)
 }
 
 func (p *player) checkIdle() error {
@@ -201,6 +222,8 @@ func (p *player) judgeWithdrawal(e *event, only string, taken, dead []admin.Part
 			s.withdrawn[e] = &withdrawal{duty: d.duty, first: s.holds(e), callers: p.callers()}
 			delete(s.debts, e)
 			p.tally.withdrawn.Add(1)
+		case isNamed && isRepeat && !s.handled[e] && !s.barred[e]: // The request was to be its first delivery.
+			s.withdrawn[e] = &withdrawal{duty: may, callers: p.callers()}
 		case d.duty == must && !p.names(dead, s, e) && !slices.Contains(dead, admin.Part{Event: e.id}):
 			return fmt.Errorf("%w: %s to %s", errEscaped, e, s.name)
 		case !p.names(taken, s, e), s.withdrawn[e] != nil, isRepeat && d.duty == mustNot && !p.isBusy():

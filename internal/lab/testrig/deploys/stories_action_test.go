@@ -86,7 +86,15 @@ var actionStories = map[string]string{
 	"a replay ends after a move": `start a=OrderA,Refund; publish Refund x; settle; relapse; replay a; settle; stop all;
 		start a=OrderA b=Refund<a; stop all; end-replay; repair; start a=OrderA b=Refund<a; inspect`,
 
+	"a retired subscriber has had its replay": `start a=Refund; publish Refund x; settle; stop all; start c=Refund<a;
+		replay c; settle; stop all; start a=Refund; inspect`,
+
 	// Rare orders of actions and deploys.
+	"a replay follows a pause at once": "start a=Refund; pause a; publish Refund x; replay a; withdraw Refund",
+	"a withdrawn resend was to be the first delivery": `start a=Refund; publish Refund x; settle; stop all;
+		start a=Refund b=Refund; pause b; resend Refund b; withdraw Refund; inspect; restore`,
+	"a standby's events wait for its former name": `start a=OrderA b=Refund; kill all; start a=OrderA c=OrderB;
+		start a=OrderA c<b=OrderB,Refund; publish Refund x; inspect; stop old`,
 	"a withdrawn retry of a dropped type stays withdrawn": `start a=OrderA,Refund; fail Refund x; settle; stop all;
 		start a=OrderA; publish OrderA x; settle; stop all; retry-all; withdraw Refund;
 		start a=OrderA,Refund; publish Refund x; inspect`,
