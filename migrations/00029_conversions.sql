@@ -1308,8 +1308,6 @@ $$;
 -- +goose StatementEnd
 
 ALTER TABLE events.outbox_action ADD COLUMN IF NOT EXISTS stored BOOLEAN NOT NULL DEFAULT false;
-ALTER TABLE events.outbox_subscription
-ADD COLUMN IF NOT EXISTS served INT8MULTIRANGE NOT NULL DEFAULT '{}';
 -- +goose StatementBegin
 DO $$
 BEGIN
@@ -1322,7 +1320,7 @@ $$;
 -- objects.
 --
 -- Publishers and workers lock these tables in any order. So each try gets all locks or releases
--- them within a second, before PostgreSQL would end a publisher for a deadlock. The last two wait
+-- them within a second, before PostgreSQL would end a publisher for a deadlock. The last lock waits
 -- for the running transactional handlers.
 -- +goose StatementBegin
 DO $$
@@ -1341,7 +1339,8 @@ BEGIN
             SET LOCAL lock_timeout = '40ms';
             LOCK TABLE events.outbox_scheduled IN SHARE ROW EXCLUSIVE MODE;
             SET LOCAL lock_timeout = '400ms';
-            LOCK TABLE events.outbox_owed, events.outbox_mark IN ACCESS EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_owed, events.outbox_mark, events.outbox_subscription
+                IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
             IF last_try THEN
@@ -1361,6 +1360,8 @@ CREATE INDEX IF NOT EXISTS outbox_owed_dead_idx
 ON events.outbox_owed (COALESCE(stopped_type, ''), subscriber, outbox_id)
 WHERE next_retry_at = 'infinity' AND COALESCE(stopped_type, '') >= '';
 ALTER TABLE events.outbox_mark ADD COLUMN IF NOT EXISTS served BIT(1024);
+ALTER TABLE events.outbox_subscription
+ADD COLUMN IF NOT EXISTS served INT8MULTIRANGE NOT NULL DEFAULT '{}';
 
 CREATE OR REPLACE TRIGGER outbox_assign_request
 BEFORE INSERT ON events.outbox_owed

@@ -17,7 +17,10 @@ SELECT h.subscriber, h.forgotten_at
 FROM events.outbox_subscription h
 LEFT JOIN LATERAL unnest(h.types) AS t (name) ON true
 GROUP BY h.subscriber, h.forgotten_at
-HAVING (h.forgotten_at IS NULL OR max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}'))
+HAVING (
+        h.forgotten_at IS NULL
+        OR max(h.recorded_at) = max(h.recorded_at) FILTER (WHERE h.types = '{}')
+    )
     AND bool_or(EXISTS (
         SELECT FROM unnest(ARRAY(
             SELECT DISTINCT e.event_type
