@@ -109,6 +109,7 @@ func unfinishedWork(t *testing.T) *pgtest.DB {
 		SELECT events.schedule('remind', '2999-01-01Z', 'order', 1, 'Remind')`)
 	do("events pass 2 --subscriber shop/mail --yes")
 	execSQL(t, db, "DELETE FROM events.outbox_stopped") // It is an ordinary dead letter now.
+	execSQL(t, db, "UPDATE events.outbox_owed SET stopped_type = NULL")
 	return db
 }
 

@@ -186,7 +186,7 @@ CROSS JOIN LATERAL (
     SELECT CASE WHEN d.withdrawn THEN '' ELSE left(COALESCE(d.last_error, ''), 300) END AS error
 ) e
 GROUP BY 1, 2, 3, 4, 7
-ORDER BY withdrawn DESC, events DESC
+ORDER BY withdrawn DESC, events DESC, subscriber, error
 LIMIT 1000;
 
 -- name: UnpublishedTypes :many
