@@ -1,6 +1,7 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -24,10 +25,21 @@ func TestTailShowsOutcomes(t *testing.T) {
 	r.status.Store(200)
 	outboxOn(t, db, "events", "retry", "1", "--yes", "--wait").succeeds(t)
 	insert(t, db, 1)
+	// The command checks an older event less often, so either outcome can come first. It prints a
+	// passing state only if a check meets it.
+	all.stdout.waitFor(t, contains("  1  published  "))
 	text := all.stdout.waitFor(t, contains("  2  published  "))
-	// There may be an extra line for the retry.
-	if !strings.Contains(text, "  1  published  ") || strings.Count(text, "\n") > 4 {
-		t.Errorf("%s", text)
+	for id, want := range map[string]string{
+		"1": "^(pending )?dead (retrying )?(pending )?published $",
+		"2": "^(pending )?published $",
+	} {
+		var got strings.Builder
+		for _, match := range regexp.MustCompile(`UTC  `+id+`  (\w+ )`).FindAllStringSubmatch(text, -1) {
+			got.WriteString(match[1])
+		}
+		if !regexp.MustCompile(want).MatchString(got.String()) {
+			t.Errorf("event %s has the states %q, want %s:\n%s", id, got.String(), want, text)
+		}
 	}
 	if text := sent.stdout.waitFor(t, lines(2)); !strings.Contains(text, `"n":1`) && !strings.Contains(text, `"n": 1`) {
 		t.Errorf("%s", text)
