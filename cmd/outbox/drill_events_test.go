@@ -144,6 +144,7 @@ func TestDrillFailingReceiver(t *testing.T) {
 	d.failed(3)
 	outboxOn(t, d.db, "events", "pass", "4713", "--yes").succeeds(t)
 	execSQL(t, d.db, "DELETE FROM events.outbox_stopped") // It is an ordinary dead letter now.
+	execSQL(t, d.db, "UPDATE events.outbox_owed SET stopped_type = NULL")
 
 	d.publishOrders(1, 3)
 	d.failed(6)
