@@ -77,7 +77,7 @@ func TestBacklogWaitsInTheWorker(t *testing.T) {
 	}
 }
 
-// The service holds all connections, so a subscriber that yields runs only one call.
+// The service holds all connections, so a subscriber that yields runs only its first eight calls.
 func TestWhichSubscribersYield(t *testing.T) {
 	t.Parallel()
 	plain := func(b *blocker) outbox.Handler { return blockedHandler{b} }
@@ -90,7 +90,7 @@ func TestWhichSubscribersYield(t *testing.T) {
 		"Concurrency":     {handler: plain, concurrency: 64, want: 64},
 		"WithConcurrency": {handler: plain, options: []outbox.SubscribeOption{outbox.WithConcurrency(20)}, want: 20},
 		"a sink":          {handler: func(b *blocker) outbox.Handler { return blockedSink{blockedHandler{b}} }, want: 64},
-		"the default":     {handler: plain, want: 1},
+		"the default":     {handler: plain, want: 8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -107,7 +107,7 @@ func TestWhichSubscribersYield(t *testing.T) {
 			b.await(t, c.want)
 
 			release()
-			if c.want == 1 {
+			if c.want == 8 {
 				b.await(t, 64)
 			}
 			b.release()

@@ -13,7 +13,7 @@ import (
 )
 
 // yielder runs package yield for one pool. All pollers of the process that use the pool share it.
-// Otherwise each would take the others' calls for the service's own queue, and add to it.
+// Otherwise each would add its own queue to those of the others.
 type yielder struct {
 	pool *pgxpool.Pool
 
@@ -66,7 +66,7 @@ func joinYielder(p *Poller) (y *yielder, leave func()) {
 // openWindow implements [queue.Limits.OpenWindow].
 func (p *Poller) openWindow() int {
 	pause.Signal(p.windowOpened)
-	return yield.FirstLimit(readPool(p.cfg.Pool))
+	return yield.FirstLimit
 }
 
 // yieldToPool adjusts the subscribers' windows until ctx is done. It sleeps while all are closed.

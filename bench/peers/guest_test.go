@@ -26,6 +26,7 @@ type guestCase struct {
 	ownTypes     bool
 	clients      int           // the number of the service's own clients that overload the pool
 	clientsDelay time.Duration // when those clients begin
+	requestRate  int           // the measured requests a second, if not usualRequestRate
 }
 
 // guestHandler has the durations of a handler's steps. A sleep stands for the call of an API.
@@ -44,6 +45,7 @@ const slowQuery = 20 * time.Millisecond
 
 var guestCases = []guestCase{
 	{name: "queries", handlers: guestHandler{query: slowQuery}.times(10)},
+	{name: "requests", handlers: guestHandler{query: slowQuery}.times(10), requestRate: 150},
 	{name: "single", handlers: guestHandler{query: slowQuery}.times(1)},
 	{name: "quick", handlers: guestHandler{query: 2 * time.Millisecond}.times(3)},
 	{name: "api", handlers: guestHandler{apiBefore: slowCall}.times(10)},

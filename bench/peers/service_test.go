@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,10 +19,11 @@ import (
 )
 
 const (
-	// serviceRequests is the number of requests in a measurement, and the fewest that have a p99.
-	serviceRequests = 100
-	// requestInterval is the time between two requests, whether or not the first was answered.
-	requestInterval = 50 * time.Millisecond
+	// serviceSeconds is the length of a measurement.
+	serviceSeconds = 5
+	// usualRequestRate gives 100 requests, the fewest that have a p99. Requests keep their rate,
+	// whether or not the earlier ones were answered.
+	usualRequestRate = 20
 	// clientQuery is the duration of each query of the clients that overload the pool.
 	clientQuery = 10 * time.Millisecond
 )
@@ -101,8 +103,9 @@ func (s *service) measure(ctx context.Context) (figures, error) {
 	var requests sync.WaitGroup
 	began := time.Now()
 	before := s.countCalls()
-	for n := range serviceRequests {
-		due := began.Add(time.Duration(n+1) * requestInterval)
+	rate := cmp.Or(s.requestRate, usualRequestRate)
+	for n := range serviceSeconds * rate {
+		due := began.Add(time.Duration(n+1) * time.Second / time.Duration(rate))
 		precise.Sleep(time.Until(due))
 		requests.Go(func() {
 			_, err := s.pool.Exec(ctx, "SELECT 1")

@@ -71,6 +71,7 @@ var allRows = []row{
 	subscribersTx(), busyTx, overloadTx,
 	transfer,
 	guest("guest", "queries", "ten subscribers query for 20 ms"),
+	guest("guest", "requests", "the same, with 150 requests a second"),
 	guest("guest", "single", "one subscriber queries for 20 ms"),
 	guest("guest", "quick", "three subscribers query for 2 ms"),
 	guest("guest", "api", "ten subscribers call an API for 200 ms"),

@@ -67,6 +67,7 @@ type Lanes struct {
 	account account
 	window  int             // the slots that package yield allows, or 0 if its window is closed
 	ended   yield.Durations // of the calls that have ended since [Lanes.TakeCalls]
+	failed  int             // how many of those have failed
 
 	replaysNext bool // whether the next pick prefers a replay to a new event
 
@@ -131,6 +132,7 @@ type lane struct {
 	joined  bool      // whether current shares another lane's batch and slot
 	awaited int       // events in flight that the lane's new events wait for
 	began   time.Time // when current got its slot; set only if the subscriber yields
+	place   int       // the slots in use just after that
 }
 
 // New returns empty lanes. toSettler receives each outcome, and is called with the lock held.

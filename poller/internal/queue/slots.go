@@ -184,6 +184,9 @@ func (ls *Lanes) End(o Outcome, report func(stored dispatch.Outcome)) (wakeLoop 
 		report(*stored)
 		ls.mu.Lock()
 	}
+	if failed && ls.window > 0 && !l.joined {
+		ls.failed++
+	}
 	if o.Result != nil {
 		needsReload := ls.record(o)
 		return needsReload || !wasUnrestricted || !ls.flow.Unrestricted()
@@ -284,6 +287,7 @@ func (ls *Lanes) takeSlot(l *lane) {
 	ls.charge(l.current, -1)
 	if ls.limits.OpenWindow != nil {
 		l.began = ls.limits.Now()
+		l.place = ls.running
 	}
 }
 
@@ -299,7 +303,7 @@ func (ls *Lanes) freeSlot(r *Row) *lane {
 		}
 		ls.charge(l.current, 1)
 		if ls.window > 0 {
-			ls.ended.Add(ls.limits.Now().Sub(l.began))
+			ls.ended.Add(ls.limits.Now().Sub(l.began), l.place)
 		}
 	}
 	l.current = nil

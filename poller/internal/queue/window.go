@@ -29,8 +29,10 @@ func (ls *Lanes) TakeCalls() yield.Calls {
 		Running:  ls.running,
 		HeldBack: ls.startable(ls.limits.Concurrency) > ls.startable(ls.slots()),
 		Ended:    ls.ended,
+		Failed:   ls.failed,
 	}
 	ls.ended = yield.Durations{}
+	ls.failed = 0
 	return calls
 }
 

@@ -5,118 +5,104 @@ import (
 	"time"
 )
 
-// Durations summarises the durations of calls, in seconds.
-type Durations struct{ n, sum, squares float64 }
-
-// Add adds a call.
-func (d *Durations) Add(took time.Duration) {
-	seconds := took.Seconds()
-	d.merge(Durations{n: 1, sum: seconds, squares: seconds * seconds})
-}
-
-func (d *Durations) merge(other Durations) {
-	d.n += other.n
-	d.sum += other.sum
-	d.squares += other.squares
-}
-
 const (
-	// minCalls is the least number of calls from which a regression is computed.
-	minCalls = 4
+	// memory is about how long the evidence of a call counts.
+	memory = 20 * time.Second
 	// minSlope is the slope from which calls follow the pool's wait. A call with one query has the
 	// slope 1, and a call without a query 0.
 	minSlope = 0.5
-	// significance is how many standard errors the slope must be above 0. It is high because the
-	// test is repeated in every round, and a false result slows a subscriber.
-	significance = 4
-	// minExplained is the least share of the durations' variance that the wait must explain. The
-	// first calls to end are the short ones, which looks like a slope if the wait is rising.
-	minExplained = 0.3
-	// minVariation is the least standard deviation of the wait, relative to its mean. A pause of
-	// the process causes small changes of the wait, and lengthens all calls too.
-	minVariation = 1.0 / 6
+	// stayT, earlyT and certainT say how many standard errors a slope must be above 0. The last is
+	// high because the test is repeated in every round, and a false result slows a subscriber.
+	stayT, earlyT, certainT = 1.5, 2, 6
+	// minVariance is the least variance of the wait, relative to its squared mean. A pause of the
+	// process causes small changes of the wait, and lengthens all calls too.
+	minVariance = 0.005
 )
 
-// evidence tells whether a subscriber's calls wait for the pool. It is a linear regression of their
-// durations (y) on the pool's mean wait while they ran (x). Old calls fade out.
+// regression holds the sums for a linear regression of y on x.
+type regression struct{ n, x, y, xx, xy, yy float64 }
+
+// merge adds the points of other, after it has multiplied the weight of its own by keep.
+func (r *regression) merge(keep float64, other regression) {
+	r.n = keep*r.n + other.n
+	r.x = keep*r.x + other.x
+	r.y = keep*r.y + other.y
+	r.xx = keep*r.xx + other.xx
+	r.xy = keep*r.xy + other.xy
+	r.yy = keep*r.yy + other.yy
+}
+
+// slope returns the slope, and its ratio to its standard error. Both are 0 without enough points.
+func (r regression) slope() (slope, t float64) {
+	varX := r.xx - r.x*r.x/r.n
+	varY := r.yy - r.y*r.y/r.n
+	if r.n < FirstLimit/2 || varX <= 0 {
+		return 0, 0
+	}
+	slope = (r.xy - r.x*r.y/r.n) / varX
+	return slope, slope / math.Sqrt(max(0, varY/varX-slope*slope)/(r.n-2))
+}
+
+// Durations summarises the durations of calls (y), in seconds, by the number of running calls (x).
+type Durations struct{ regression }
+
+// Add adds a call. running is the number of the subscriber's calls just after it had started.
+func (d *Durations) Add(took time.Duration, running int) {
+	x := float64(running)
+	y := took.Seconds()
+	d.merge(1, regression{n: 1, x: x, y: y, xx: x * x, xy: x * y, yy: y * y})
+}
+
+// evidence tells whether a subscriber's calls wait for the pool. Old calls fade out.
 type evidence struct {
-	n, x, y, xx, xy, yy float64 // the number of calls, and the sums over them
+	byWait  regression // the durations by the pool's mean wait while the calls ran
+	byCalls regression // the durations by the number of running calls
 
-	// acquired and waited add up the pool's statistics for each running call.
-	acquired, waited float64
-
-	// waits is the slope if the calls follow the pool, and otherwise 0. It estimates how often a
-	// call waits for a connection.
+	// waited is the integral of the pool's wait over the span in which the running calls have run.
+	waited, span float64
+	// waits estimates how often a call waits for a connection. It is 0 if the calls do not.
 	waits float64
-	// likely is true if the calls seem to follow the pool, even if its wait has hardly varied.
-	likely bool
-}
-
-// duration predicts the duration of a call at the given wait.
-func (e *evidence) duration(wait float64) float64 {
-	const shortest = 1e-4
-	return max(shortest, (e.y-e.waits*e.x)/e.n) + e.waits*wait
-}
-
-// waiting estimates how many of the running calls are in the pool's queue.
-func (e *evidence) waiting(running int, wait float64) float64 {
-	return float64(running) * e.waits * wait / e.duration(wait)
+	// suspect is true if the calls follow the wait closely, even if they are still too few.
+	suspect bool
 }
 
 func (e *evidence) add(calls Calls, now round) {
-	ended := calls.Ended
-	alive := float64(calls.Running) + ended.n
-	e.acquired += alive * now.acquired
-	e.waited += alive * now.acquired * now.wait
-	keep := math.Exp(-now.length / memory.Seconds())
-	for _, sum := range [...]*float64{&e.n, &e.x, &e.y, &e.xx, &e.xy, &e.yy} {
-		*sum *= keep
-	}
-	if ended.n == 0 {
+	e.span += now.length.Seconds()
+	e.waited += now.length.Seconds() * now.wait
+	ended := calls.Ended.regression
+	keep := math.Exp(-float64(now.length) / float64(memory))
+	e.byCalls.merge(keep, ended)
+	if ended.n == 0 || e.span == 0 {
+		e.byWait.merge(keep, regression{})
 		return
 	}
 
-	x := e.waited / max(1, e.acquired)
-	e.acquired *= float64(calls.Running) / alive
-	e.waited *= float64(calls.Running) / alive
-	e.n += ended.n
-	e.x += ended.n * x
-	e.y += ended.sum
-	e.xx += ended.n * x * x
-	e.xy += ended.sum * x
-	e.yy += ended.squares
-	e.judge(calls.Running, now)
+	// Calls that are shorter than the span have seen only its end.
+	x := now.wait + (e.waited/e.span-now.wait)*min(1, ended.y/ended.n/e.span)
+	e.byWait.merge(keep, regression{n: ended.n, x: ended.n * x, y: ended.y, xx: ended.n * x * x, xy: x * ended.y, yy: ended.yy})
+	stillRunning := float64(calls.Running) / (float64(calls.Running) + ended.n)
+	e.span *= stillRunning
+	e.waited *= stillRunning
+	e.judge()
 }
 
-// judge sets waits. Yielding begins with strong evidence, and ends with a clearly lower slope.
-func (e *evidence) judge(running int, now round) {
-	meanX := e.x / e.n
-	meanY := e.y / e.n
-	varX := e.xx/e.n - meanX*meanX
-	varY := e.yy/e.n - meanY*meanY
-	if e.n < minCalls || varX <= 0 {
-		return
-	}
-	slope := (e.xy/e.n - meanX*meanY) / varX
-	standardError := math.Sqrt(max(0, varY/varX-slope*slope) / (e.n - 2))
+// judge sets waits. A subscriber that yields hardly varies the wait, so it stays on less evidence.
+func (e *evidence) judge() {
+	r := e.byWait
+	slope, t := r.slope()
+	_, tByCalls := e.byCalls.slope()
 	// If most calls skip the pool, as with a cache, the others can still be all that is running.
-	required := minSlope * min(1, meanY/meanX)
-
-	if e.waits > 0 && slope > required/2 {
+	required := minSlope * min(1, r.y/r.x)
+	varied := r.xx*r.n > (1+minVariance)*r.x*r.x
+	// A call cannot wait for longer than it takes. The pool reports late, which can double a slope.
+	plausible := slope > required && slope*r.x < 2*r.y && varied
+	e.suspect = plausible && t > certainT
+	// Of calls that start together, the short ones end first. That looks like a slope while the
+	// wait rises, so either later calls or the order of the starts must confirm it.
+	begins := e.suspect && r.n > 2*FirstLimit || plausible && t > earlyT && tByCalls > earlyT
+	stays := e.waits > 0 && (slope > required/2 && t > stayT || slope > 0 && tByCalls > earlyT)
+	e.waits = 0
+	if begins || stays {
 		e.waits = slope
-		return
-	}
-	e.waits = max(0, slope)
-	significant := slope > max(required, significance*standardError)
-	// Calls that have started together get longer with the time alone, so later ones must confirm.
-	confirmed := e.n > 1.5*float64(running)
-	// A receiver that slows down at the same time makes more calls wait than the queue has.
-	fitsQueue := now.queue > 2*now.ownQueue() && e.waiting(running, now.wait) < 2*now.queue
-	e.likely = significant && confirmed && fitsQueue
-
-	varied := math.Sqrt(varX) > minVariation*meanX
-	explained := slope*slope*varX > minExplained*varY || meanY < meanX
-	if !e.likely || !varied || !explained {
-		e.waits = 0
 	}
 }

@@ -40,14 +40,16 @@ func TestFirstSeconds(t *testing.T) {
 		reduced bool
 	}{
 		"queries":      {scenario{handlers: queries.times(10)}, 60 * ms, 0.95, true},
+		"requests":     {scenario{handlers: queries.times(10), requests: 150}, 60 * ms, 0.95, true},
+		"cache":        {scenario{handlers: handler{queries: 1, query: 20 * ms, cached: 0.9}.times(5)}, 60 * ms, 0.7, true},
 		"single":       {scenario{handlers: queries.times(1)}, 30 * ms, 0.95, true},
 		"quick":        {scenario{handlers: query(2 * ms).times(3)}, 5 * ms, 0.95, true},
 		"api":          {scenario{handlers: calls.times(10)}, ms, 0.95, false},
 		"query first":  {scenario{handlers: handler{queries: 1, query: 2 * ms, after: 200 * ms}.times(10)}, 20 * ms, 0.9, true},
-		"api first":    {scenario{handlers: handler{queries: 1, query: 5 * ms, before: 200 * ms}.times(10)}, 100 * ms, 0.9, true},
+		"api first":    {scenario{handlers: handler{queries: 1, query: 5 * ms, before: 200 * ms}.times(10)}, 20 * ms, 0.75, true},
 		"busy api":     {scenario{handlers: calls.times(10), clients: 40}, 100 * ms, 0.85, false},
 		"late api":     {scenario{handlers: calls.times(10), clients: 40, clientsFrom: time.Second}, 100 * ms, 0.95, false},
-		"busy queries": {scenario{handlers: queries.times(10), clients: 40}, time.Second, 0.7, true},
+		"busy queries": {scenario{handlers: queries.times(10), clients: 40}, 200 * ms, 0.33, true},
 		"mixed":        {scenario{handlers: slices.Concat(queries.times(5), calls.times(5))}, 60 * ms, 0.85, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -75,17 +77,18 @@ func (d draw) poolUser() handler {
 }
 
 // property checks a rule for random scenarios, to which check adds the handlers. The rules are
-// statistical: with more seeds, about one scenario in a hundred misses its threshold.
+// statistical, so with more seeds a few scenarios miss their thresholds.
 func property(t *testing.T, check func(*testing.T, draw, scenario)) {
 	t.Parallel()
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			d := draw{rand.New(rand.NewPCG(seed, 2))}
 			check(t, d, scenario{
-				seed:   seed,
-				size:   []int{2, 4, 4, 10, 25}[d.IntN(5)],
-				jitter: []float64{0.02, 0.2, 0.6}[d.IntN(3)],
-				warmUp: 5 * time.Second,
+				seed:     seed,
+				size:     []int{2, 4, 4, 10, 25}[d.IntN(5)],
+				jitter:   []float64{0.02, 0.2, 0.6}[d.IntN(3)],
+				warmUp:   5 * time.Second,
+				requests: []int{2, 20, 150, 500}[seed%4],
 			})
 		})
 	}
@@ -99,6 +102,11 @@ func TestSubscribersWithoutThePoolKeepTheirSpeed(t *testing.T) {
 		sc.handlers = slices.Concat(h.times(n), d.poolUser().times(d.IntN(8)))
 		sc.clients = sc.size * []int{0, 1, 10}[d.IntN(3)]
 		sc.clientsFrom = d.of(0, time.Second, 4*time.Second)
+		sc.requestDeadline = d.of(0, 50*ms)
+		for i := range n {
+			sc.handlers[i].failing = []float64{0, 0, 0.1}[d.IntN(3)]
+			sc.handlers[i].hangs = d.IntN(3)
+		}
 		got := rate(simulate(sc, true), simulate(sc, false), 0, n)
 		if got < 0.9 {
 			t.Errorf("got %.2f of the rate, want at least 0.9, in %+v", got, sc)
@@ -126,6 +134,34 @@ func TestPoolStaysBusyWithAShortQueue(t *testing.T) {
 	})
 }
 
+func TestRequestsWaitForAtMostThreeQueries(t *testing.T) {
+	property(t, func(t *testing.T, d draw, sc scenario) {
+		h := query(d.of(5*ms, 20*ms, 100*ms, 200*ms))
+		sc.size = 4
+		sc.handlers = h.times(10)
+		if got := simulate(sc, true).p50; got > 3*h.query {
+			t.Errorf("got a p50 of %s, want at most 3 times %s, in %+v", got, h.query, sc)
+		}
+	})
+}
+
+// A pool reports no wait for an acquisition that is cancelled.
+func TestQueriesMeetTheirDeadline(t *testing.T) {
+	property(t, func(t *testing.T, d draw, sc scenario) {
+		h := query(200 * ms)
+		h.deadline = 500 * ms
+		h.after = d.of(0, 0, 30*ms)
+		h.events = []int{150, 0}[d.IntN(2)]
+		sc.size = 4
+		sc.jitter = min(sc.jitter, 0.1)
+		sc.handlers = h.times(1 + d.IntN(2))
+		sc.length = 20 * time.Second
+		if got := simulate(sc, true).missed; got > 0.05 {
+			t.Errorf("%.3f of the calls missed their deadline, want at most 0.05, in %+v", got, sc)
+		}
+	})
+}
+
 func TestWindowsCloseAfterTheBacklog(t *testing.T) {
 	property(t, func(t *testing.T, d draw, sc scenario) {
 		h := d.poolUser()
@@ -147,7 +183,7 @@ func TestBurstStartsQuickly(t *testing.T) {
 		sc.handlers = h.times(1 + d.IntN(10))
 		sc.jitter = 0
 		delay := simulate(sc, true).finished - simulate(sc, false).finished
-		if delay > 3*Interval || h.events <= atOnce && delay > 0 {
+		if delay > 3*Interval || h.events <= FirstLimit && delay > 0 {
 			t.Errorf("the burst took %s longer, want at most three rounds, and none for eight events, in %+v", delay, sc)
 		}
 	})
@@ -157,22 +193,34 @@ func TestBurstStartsQuickly(t *testing.T) {
 func TestStuckPool(t *testing.T) {
 	t.Parallel()
 	sc := scenario{clients: 4, clientQuery: time.Minute}
-	sc.handlers = handler{queries: 1, query: ms, from: ms}.times(10)
-	if got := simulate(sc, true).mostRunning; got != 1 {
-		t.Errorf("a subscriber that waits for the pool ran %d calls, want 1", got)
+	for _, h := range []handler{{}, {deadline: 500 * ms}} {
+		h.queries = 1
+		h.from = ms
+		sc.handlers = h.times(10)
+		if got := simulate(sc, true).mostRunning; got != FirstLimit {
+			t.Errorf("a subscriber that waits for the pool ran %d calls, want %d, in %+v", got, FirstLimit, h)
+		}
 	}
-	sc.handlers = handler{after: 200 * ms, from: ms}.times(10)
-	if got := simulate(sc, true).mostRunning; got != concurrency {
-		t.Errorf("a subscriber that needs no connection ran %d calls, want %d", got, concurrency)
+	for _, h := range []handler{{}, {hangs: 1}, {failing: 0.1}} {
+		for _, sc.requestDeadline = range []time.Duration{0, 100 * ms} {
+			h.after = 200 * ms
+			h.from = ms
+			sc.requests = 150
+			sc.jitter = 0.2
+			sc.handlers = h.times(2)
+			if got := rate(simulate(sc, true), simulate(sc, false), 0, 2); got < 0.85 {
+				t.Errorf("without a query: got %.2f of the rate, want at least 0.85, in %+v", got, sc)
+			}
+		}
 	}
 }
 
 func TestQueueShrinksWhenTheServiceCalmsDown(t *testing.T) {
 	t.Parallel()
 	sc := scenario{handlers: query(20 * ms).times(10), clients: 40, clientsUntil: 3 * time.Second, jitter: 0.02}
-	sc.warmUp = sc.clientsUntil + memory + 2*time.Second
+	sc.warmUp = sc.clientsUntil + 2*time.Second
 	if got := simulate(sc, true).p50; got > 60*ms {
-		t.Errorf("got a p50 of %s, want at most 60 ms: the base is outdated", got)
+		t.Errorf("got a p50 of %s, want at most 60 ms", got)
 	}
 }
 
@@ -192,12 +240,12 @@ func TestHangingCallStopsNoSubscriber(t *testing.T) {
 // Live events keep the window open after a backlog that has reduced it.
 func TestBurstAfterABacklogStartsQuickly(t *testing.T) {
 	t.Parallel()
-	for quiet, want := range map[time.Duration]int{time.Second: atOnce, 3 * time.Second: concurrency} {
+	for quiet, want := range map[time.Duration]int{time.Second: FirstLimit, 3 * time.Second: concurrency} {
 		others := query(20 * ms)
 		others.events = 60
 		first := handler{queries: 1, query: ms, after: 200 * ms, quietFrom: 3 * time.Second, quietUntil: 3*time.Second + quiet}
 		sc := scenario{handlers: append([]handler{first}, others.times(10)...), jitter: 0.02}
-		sc.length = first.quietUntil + 3*Interval
+		sc.length = first.quietUntil + 5*Interval
 		if got := simulate(sc, true).runningAtEnd; got < want {
 			t.Errorf("after %s of live events, a burst runs %d calls, want at least %d", quiet, got, want)
 		}
@@ -209,7 +257,7 @@ func TestSlowQueries(t *testing.T) {
 	t.Parallel()
 	for _, slow := range []time.Duration{300 * ms, 500 * ms, time.Second} {
 		sc := scenario{handlers: query(slow).times(3), wakeUp: 5 * ms, jitter: 0.002, warmUp: 30 * time.Second, length: 30 * time.Second}
-		if got := simulate(sc, true); got.mostRunning > atOnce || got.p50 > slow {
+		if got := simulate(sc, true); got.mostRunning > FirstLimit || got.p50 > slow {
 			t.Errorf("queries of %s: got %d calls at once and a p50 of %s, want at most 8 and one query", slow, got.mostRunning, got.p50)
 		}
 	}

@@ -8,17 +8,15 @@ import (
 	"time"
 )
 
-const (
-	concurrency = 64
-	// requestInterval is the pace of the service's requests, whose durations are measured.
-	requestInterval = 50 * time.Millisecond
-)
+const concurrency = 64
 
 // handler describes the calls of a subscriber that has a backlog.
 type handler struct {
 	before, after         time.Duration // outside the pool
 	queries               int
 	query                 time.Duration // how long each query holds a connection
+	deadline              time.Duration // of each query, with its wait; 0 if it has none
+	failing               float64       // the share of calls that fail for another reason
 	cached                float64       // the share of calls that skip their queries
 	from                  time.Duration // when the backlog begins
 	quietFrom, quietUntil time.Duration // a period in which it has only two events at a time
@@ -30,6 +28,9 @@ type handler struct {
 type scenario struct {
 	size     int
 	handlers []handler
+	// The service gets this many quick requests a second, whose durations are measured.
+	requests        int
+	requestDeadline time.Duration
 	// clients of the service each run one query after another, in the given period.
 	clients                   int
 	clientsFrom, clientsUntil time.Duration
@@ -44,7 +45,8 @@ type scenario struct {
 type result struct {
 	p50          time.Duration // of the requests
 	utilisation  float64       // the share of the pool's time in which its connections were in use
-	calls        []int         // for each subscriber
+	calls        []int         // those that have succeeded, for each subscriber
+	missed       float64       // the share of all calls that have missed a deadline, also during the warm-up
 	mostRunning  int           // the most calls that one subscriber has run at once, also during the warm-up
 	runningAtEnd int           // the calls of the first subscriber
 	finished     time.Duration // when the last call ended
@@ -64,7 +66,7 @@ type simulation struct {
 
 	releasedAt time.Duration
 	inUse      int
-	waiters    []func()
+	waiters    []*func()
 	acquired   int64
 	waited     time.Duration
 
@@ -80,6 +82,7 @@ type subscriber struct {
 	window                  Window
 	limit                   int
 	ended                   Durations
+	failed                  int
 }
 
 func (sub *subscriber) heldBack() bool { return sub.limit > 0 && sub.running >= sub.limit }
@@ -92,6 +95,7 @@ type timer struct {
 // simulate plays sc with windows if limited is true, and otherwise with the full concurrency.
 func simulate(sc scenario, limited bool) result {
 	sc.size = cmp.Or(sc.size, 4)
+	sc.requests = cmp.Or(sc.requests, 20)
 	sc.length = cmp.Or(sc.length, 5*time.Second)
 	sc.clientQuery = cmp.Or(sc.clientQuery, 10*time.Millisecond)
 	s := &simulation{scenario: sc, limited: limited, random: rand.New(rand.NewPCG(sc.seed, 1))}
@@ -105,7 +109,7 @@ func simulate(sc scenario, limited bool) result {
 	for range s.clients {
 		s.after(s.clientsFrom, s.client)
 	}
-	s.after(requestInterval, s.request)
+	s.after(0, s.request)
 	for s.now < s.warmUp+s.length {
 		next := s.timers[len(s.timers)-1]
 		s.timers = s.timers[:len(s.timers)-1]
@@ -123,6 +127,11 @@ func simulate(sc scenario, limited bool) result {
 	}
 	slices.Sort(s.waits)
 	s.p50 = s.waits[len(s.waits)/2]
+	started := 0
+	for _, sub := range s.subscribers {
+		started += sub.started
+	}
+	s.missed /= float64(started)
 	s.open = s.stepping
 	s.runningAtEnd = s.subscribers[0].running
 	return s.result
@@ -139,46 +148,58 @@ func (s *simulation) about(d time.Duration) time.Duration {
 	return time.Duration(float64(d) * math.Exp(s.jitter*s.random.NormFloat64()-s.jitter*s.jitter/2))
 }
 
-// use holds a connection for d, and then calls done.
-func (s *simulation) use(d time.Duration, done func()) {
+// use holds a connection for d, and then calls done. It gives up after a deadline other than 0.
+func (s *simulation) use(d, deadline time.Duration, done func(ok bool)) {
 	began := s.now
-	s.waiters = append(s.waiters, func() {
+	acquire := func() {
 		s.acquired++
 		s.waited += s.now - began
-		s.after(s.about(d), func() {
+		takes := s.about(d)
+		left := began + cmp.Or(deadline, time.Hour) - s.now
+		s.after(min(takes, left), func() {
 			s.inUse--
 			s.releasedAt = s.now
 			s.serve()
-			done()
+			done(takes <= left)
 		})
-	})
+	}
+	s.waiters = append(s.waiters, &acquire)
 	s.serve()
+	if deadline == 0 {
+		return
+	}
+	s.after(deadline, func() {
+		if i := slices.Index(s.waiters, &acquire); i >= 0 {
+			s.waiters = slices.Delete(s.waiters, i, i+1)
+			done(false)
+		}
+	})
 }
 
 func (s *simulation) serve() {
 	if s.inUse < s.size && len(s.waiters) > 0 {
-		next := s.waiters[0]
+		acquire := *s.waiters[0]
 		s.waiters = s.waiters[1:]
 		s.inUse++
-		next()
+		acquire()
 	}
 }
 
 func (s *simulation) client() {
 	if s.clientsUntil == 0 || s.now < s.clientsUntil {
-		s.use(s.clientQuery, s.client)
+		s.use(s.clientQuery, 0, func(bool) { s.client() })
 	}
 }
 
 func (s *simulation) request() {
-	s.after(requestInterval, s.request)
-	if s.now < s.warmUp {
-		s.use(100*time.Microsecond, func() {})
-		return
+	s.after(s.about(time.Second/time.Duration(s.requests)), s.request)
+	done := func(bool) {}
+	if s.now > s.warmUp {
+		i := len(s.waits)
+		s.waits = append(s.waits, -s.now)
+		done = func(bool) { s.waits[i] += s.now }
 	}
-	i := len(s.waits)
-	s.waits = append(s.waits, -s.now)
-	s.use(100*time.Microsecond, func() { s.waits[i] += s.now })
+	s.use(100*time.Microsecond, s.requestDeadline, done)
 }
 
 func (s *simulation) read() Reading {
@@ -200,7 +221,7 @@ func (s *simulation) startCalls(sub *subscriber) {
 		return
 	}
 	if s.limited && sub.running > 0 && sub.limit == 0 {
-		sub.limit = FirstLimit(s.read())
+		sub.limit = FirstLimit
 		if !s.stepping {
 			s.stepping = true
 			s.after(0, s.step)
@@ -221,11 +242,15 @@ func (s *simulation) call(sub *subscriber) {
 		return
 	}
 	began := s.now
-	end := func() {
+	running := sub.running
+	end := func(ok bool) {
 		sub.running--
-		sub.ended.Add(s.now - began)
 		s.finished = s.now
-		if s.now > s.warmUp {
+		sub.ended.Add(s.now-began, running)
+		if !ok {
+			sub.failed++
+		}
+		if ok && s.now > s.warmUp {
 			s.calls[sub.index]++
 		}
 		s.startCalls(sub)
@@ -234,23 +259,28 @@ func (s *simulation) call(sub *subscriber) {
 	if s.random.Float64() < sub.cached {
 		queries = 0
 	}
-	var next func()
-	next = func() {
-		if queries == 0 {
-			s.after(s.about(sub.after+50*time.Microsecond), end)
-			return
+	var next func(ok bool)
+	next = func(ok bool) {
+		switch {
+		case !ok:
+			s.missed++
+			end(false)
+		case queries == 0:
+			s.after(s.about(sub.after+50*time.Microsecond), func() { end(s.random.Float64() >= sub.failing) })
+		default:
+			queries--
+			s.use(sub.query, sub.deadline, next)
 		}
-		queries--
-		s.use(sub.query, next)
 	}
-	s.after(s.about(sub.before), next)
+	s.after(s.about(sub.before), func() { next(true) })
 }
 
 func (s *simulation) step() {
 	var windows []*Window
 	for _, sub := range s.subscribers {
-		sub.window.Record(Calls{Limit: sub.limit, Running: sub.running, HeldBack: s.wantsCall(sub) && sub.heldBack(), Ended: sub.ended})
+		sub.window.Record(Calls{Limit: sub.limit, Running: sub.running, HeldBack: s.wantsCall(sub) && sub.heldBack(), Ended: sub.ended, Failed: sub.failed})
 		sub.ended = Durations{}
+		sub.failed = 0
 		windows = append(windows, &sub.window)
 	}
 	s.stepping = s.pool.Step(s.read(), windows)

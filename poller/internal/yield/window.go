@@ -1,25 +1,20 @@
 package yield
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 const (
-	// atOnce is the limit with which a window opens if the pool has room.
-	atOnce = 8
+	// FirstLimit is the limit with which a window opens.
+	FirstLimit = 8
 	// demandPeriod is how long a window remembers how many calls were wanted.
 	demandPeriod = time.Second
 	// hangFactor is how many times as long as usual calls must take to count as hanging.
 	hangFactor = 4
-	// lastingAfter is how long, in seconds, a reduction must hold calls back to be worth a report.
-	lastingAfter = 3
+	// lastingAfter is how long a reduction must hold calls back to be worth a report.
+	lastingAfter = 3 * time.Second
 )
-
-// FirstLimit returns the limit with which a window opens.
-func FirstLimit(r Reading) int {
-	if r.Full {
-		return 1
-	}
-	return atOnce
-}
 
 // Calls describes a subscriber's handler calls.
 type Calls struct {
@@ -27,6 +22,7 @@ type Calls struct {
 	Running  int
 	HeldBack bool      // another call would start if the limit were higher
 	Ended    Durations // of the calls that have ended since the last report
+	Failed   int       // how many of those have failed
 }
 
 // Window is one subscriber's limit for concurrent calls. The zero value is closed.
@@ -35,13 +31,11 @@ type Window struct {
 	calls    Calls
 	evidence evidence
 
-	trial    trial
-	dippedAt time.Time // see [Window.dip]
+	trial float64 // the number of calls that must succeed before the trial ends
+	gain  float64 // the slots that a success adds; rises by 1 with each window of successes
 
-	runningAtFloor int       // see [Pool.base]
-	yieldedAt      time.Time // when the subscriber last had to keep to its share
-	silentFor      float64   // the seconds for which no call has ended, while the subscriber yields
-	reducedFor     float64   // the seconds for which the subscriber has yielded and held calls back
+	silentFor  time.Duration // for which no call has ended
+	reducedFor time.Duration // for which the subscriber has yielded and held calls back
 
 	demand   int // the most calls that were wanted at once since demandAt
 	demandAt time.Time
@@ -50,10 +44,8 @@ type Window struct {
 // Record takes the report for the next [Pool.Step]. A report with a limit opens a closed window.
 func (w *Window) Record(calls Calls) {
 	if w.limit == 0 {
-		*w = Window{limit: float64(calls.Limit)}
+		*w = Window{limit: float64(calls.Limit), trial: float64(calls.Limit), gain: 1}
 	}
-	w.trial.ended += calls.Ended.n
-	calls.Ended.merge(w.calls.Ended)
 	w.calls = calls
 }
 
@@ -66,43 +58,75 @@ func (w *Window) Reduced() bool { return w.reducedFor > lastingAfter }
 // Yields reports whether the subscriber's calls are known to wait for the pool.
 func (w *Window) Yields() bool { return w.evidence.waits > 0 }
 
-// waiting estimates how many of the running calls are in the pool's queue.
-func (w *Window) waiting(now round) float64 { return w.evidence.waiting(w.calls.Running, now.wait) }
+func (w *Window) onTrial() bool { return w.trial > 0 || w.evidence.suspect }
 
-// approach moves the limit to where share of the subscriber's calls are in the pool's queue. It
-// spreads the change over half of a call's duration, because the effect takes time to show.
-func (w *Window) approach(share float64, now round) {
-	w.yieldedAt = now.At
-	change := share - w.waiting(now)
-	if now.hasRoom() { // The pool's capacity is unknown, and may be far away.
-		change = max(change, w.limit/4)
+// adjust applies the rules 2 to 4 of the package comment.
+func (w *Window) adjust(now round) {
+	if now.roomFor > demandPeriod && w.Yields() { // The backlog is over, but live events go on.
+		*w = Window{limit: max(w.limit, FirstLimit), calls: w.calls}
 	}
-	if w.calls.HeldBack {
-		w.reducedFor += now.length
-	} else if change > 0 {
-		return
-	}
-	duration := w.evidence.duration(now.wait)
-	oneMore := float64(w.calls.Running + 1)
-	w.limit = max(1, min(w.limit, oneMore)+min(1, 2*now.length/duration)*change)
-
+	ended := w.calls.Ended
+	failed := float64(w.calls.Failed)
+	succeeded := ended.n - failed
+	w.trial -= succeeded
 	w.silentFor += now.length
-	if w.calls.Ended.n > 0 {
+	if ended.n > 0 {
 		w.silentFor = 0
 	}
-	if w.silentFor > hangFactor*duration { // The running calls are not in the pool's queue.
-		w.limit = max(w.limit, oneMore)
+
+	limit := w.limit
+	switch {
+	case w.Yields():
+		limit = w.approachShare(now)
+		w.gain = 0
+		if w.calls.HeldBack {
+			w.reducedFor += now.length
+		}
+	case now.roomFor > 0:
+		limit *= 2
+	case ended.y < ended.n*now.stuckFor.Seconds(): // These calls cannot have got a connection.
+		limit += FirstLimit * succeeded
+	case w.onTrial():
+		limit = min(limit, max(2, w.approachShare(now))) // One of them may hang.
+	default:
+		w.gain = max(0, w.gain+(succeeded-failed)/limit)
+		limit += w.gain * succeeded
+	}
+	if now.roomFor == 0 {
+		limit -= failed
+	}
+	if w.hangs(now) {
 		w.silentFor = 0
+		limit = max(limit, float64(w.calls.Running+1))
+	}
+	if w.calls.HeldBack || limit < w.limit {
+		w.limit = max(1, limit)
 	}
 }
 
-// rest applies while the pool has room and no call is held back. It prepares for a burst, and ends
-// the yielding once the backlog is over.
-func (w *Window) rest(now round) {
-	w.limit = max(w.limit, float64(FirstLimit(now.Reading)))
-	if w.Yields() && now.At.Sub(w.yieldedAt) > demandPeriod {
-		*w = Window{limit: w.limit}
+// hangs reports whether a reduced window is taken up by calls that are not in the pool's queue.
+func (w *Window) hangs(now round) bool {
+	usual := w.evidence.byWait.y/w.evidence.byWait.n + now.wait
+	if w.Yields() {
+		return w.silentFor.Seconds() > hangFactor*usual && now.acquired > 0
 	}
+	return w.silentFor.Seconds() > hangFactor*usual && w.calls.Running < FirstLimit
+}
+
+// approachShare returns a limit that is closer to the one at which the subscriber has its share of
+// the pool's queue. Each ended call makes its part of the change, so the pace follows the calls.
+func (w *Window) approachShare(now round) (limit float64) {
+	ended := w.calls.Ended
+	if ended.y == 0 {
+		return w.limit
+	}
+	limit = min(w.limit, float64(w.calls.Running)+ended.n+1)
+	waited := now.wait * max(1, math.Floor(w.evidence.waits))
+	change := min(1, now.share/limit) - min(1, waited*ended.n/ended.y)
+	if now.roomFor > 0 { // The pool's capacity is unknown, and may be far away.
+		change = 1
+	}
+	return limit + change*min(ended.n, limit)
 }
 
 // followDemand keeps an unused limit from admitting a later burst, and closes an unused window.
@@ -118,7 +142,7 @@ func (w *Window) followDemand(now time.Time) {
 	if now.Sub(w.demandAt) < demandPeriod {
 		return
 	}
-	w.limit = min(w.limit, float64(max(atOnce, 2*w.demand)))
+	w.limit = min(w.limit, float64(max(FirstLimit, 2*w.demand)))
 	if w.demand <= 1 {
 		*w = Window{}
 	}

@@ -45,9 +45,10 @@ func (r *run) start(of program) *process {
 	defer r.db.up.RUnlock()
 	p := &process{ready: make(chan struct{}), working: make(chan struct{}), drained: make(chan struct{}), ended: make(chan struct{})}
 	// Beside many subscribers, an application_name has room for only seven bytes.
-	p.name = fmt.Sprintf("%.4s%d", cmp.Or(of.Group, "anon"), r.started.Add(1))
+	number := r.started.Add(1)
+	p.name = fmt.Sprintf("%.4s%d", cmp.Or(of.Group, "anon"), number)
 	audits := r.schedule.auditor != nil && r.schedule.auditor.Group == of.Group
-	encoded, err := json.Marshal(job{of, r.db.address(p.name), r.server.URL + "/" + p.name, audits})
+	encoded, err := json.Marshal(job{of, r.db.address(p.name), r.server.URL + "/" + p.name, audits, number%2 == 0})
 	r.must(err)
 	self, err := os.Executable()
 	r.must(err)

@@ -40,6 +40,9 @@ type job struct {
 	Program            program
 	Database, Receiver string
 	Audit              bool
+	// Guest makes the worker share the pool of its handlers, with the default concurrency. Its
+	// plain handlers then query that pool too.
+	Guest bool
 }
 
 // program is one release of a group.
@@ -89,15 +92,6 @@ func work(encoded string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	zerolog.TimeFieldFormat = clockFormat
-	w, err := outbox.NewWorker(outbox.Config{
-		DatabaseURL: j.Database, Group: j.Program.Group, Since: j.Program.Since, Audit: j.Audit,
-		Concurrency: 16, HandlerTimeout: time.Hour,
-		Retry: outbox.Ladder(50*time.Millisecond, 300*time.Millisecond, time.Second), MaxAttempts: 1000,
-		Log: zerolog.New(os.Stdout).Level(zerolog.InfoLevel).With().Timestamp().Logger(),
-	})
-	if err != nil {
-		return err
-	}
 	address := j.Database
 	if len(j.Program.Subscriptions) >= crowdSize { // The default is too small for their transactions.
 		address += " pool_max_conns=16"
@@ -107,6 +101,21 @@ func work(encoded string) error {
 		return err
 	}
 	defer pool.Close()
+	cfg := outbox.Config{
+		DatabaseURL: j.Database, Group: j.Program.Group, Since: j.Program.Since, Audit: j.Audit,
+		Concurrency: 16, HandlerTimeout: time.Hour,
+		Retry: outbox.Ladder(50*time.Millisecond, 300*time.Millisecond, time.Second), MaxAttempts: 1000,
+		Log: zerolog.New(os.Stdout).Level(zerolog.InfoLevel).With().Timestamp().Logger(),
+	}
+	if j.Guest {
+		cfg.DatabaseURL = ""
+		cfg.Pool = pool
+		cfg.Concurrency = 0
+	}
+	w, err := outbox.NewWorker(cfg)
+	if err != nil {
+		return err
+	}
 	for _, s := range j.Program.Subscriptions {
 		h, err := j.handler(s, pool)
 		if err != nil {
@@ -157,7 +166,13 @@ func (j job) handler(s subscription, pool *pgxpool.Pool) (outbox.Handler, error)
 	case sharing:
 		return outbox.TypedTxBatch(pool, book), nil
 	}
-	return outbox.HandlerFunc(f.Handle), nil
+	return outbox.HandlerFunc(func(ctx context.Context, e *outbox.Event) error {
+		if j.Guest {
+			// Only the receiver decides the outcome, so that the history knows every failure.
+			_, _ = pool.Exec(ctx, "SELECT pg_sleep(0.002)")
+		}
+		return f.Handle(ctx, e)
+	}), nil
 }
 
 // forwarder sends the data of events to the receiver, and turns each [Answer] into a result.
