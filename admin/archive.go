@@ -232,12 +232,13 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 		if err != nil {
 			return err
 		}
-		found, err = q.ArchiveRange(ctx, eventsdb.ArchiveRangeParams{
+		page := eventsdb.ArchiveRangeParams{
 			OnlyLook:    o.DryRun,
 			After:       s.after,
 			RetentionUs: o.Retention.Microseconds(),
 			PageSize:    int64(size),
-		})
+		}
+		found, err = q.ArchiveRange(ctx, page)
 		if err != nil {
 			return err
 		}
@@ -247,7 +248,7 @@ func (s *archiveScan) step(ctx context.Context, db DB, o ArchiveOptions) (result
 		if err != nil || len(found.Expired) == 0 {
 			return err
 		}
-		result, err = s.archiveBatch(ctx, db, tx, found.Expired, o)
+		result, err = s.archiveBatch(ctx, db, tx, page, found.Expired, o)
 		return err
 	})
 	if err != nil {
@@ -293,9 +294,11 @@ func sleepInTx(ctx context.Context, db DB, tx pgx.Tx, d time.Duration) error {
 	return pause.For(ctx, d)
 }
 
-// archiveBatch copies and deletes the expired events with the given ids, as far as the audit and
-// o.Allow permit. The caller has locked them, except in a dry run.
-func (s *archiveScan) archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []int64, o ArchiveOptions) (result Archived, err error) {
+// archiveBatch copies and deletes ids, the expired events of page, as far as the audit and o.Allow
+// permit. The caller has locked them, except in a dry run.
+func (s *archiveScan) archiveBatch(
+	ctx context.Context, db DB, tx pgx.Tx, page eventsdb.ArchiveRangeParams, ids []int64, o ArchiveOptions,
+) (result Archived, err error) {
 	allowed := ids
 	if s.audited {
 		allowed, err = auditdb.New(pgsession.Statements(tx)).Recorded(ctx, ids)
@@ -328,7 +331,14 @@ func (s *archiveScan) archiveBatch(ctx context.Context, db DB, tx pgx.Tx, ids []
 	if err := transaction.SetIdleTimeout(ctx, db, q); err != nil {
 		return result, err
 	}
-	result.Events, err = q.DeletePublished(ctx, allowed)
+	// The first check ran before the events were locked and copied. A resend, a replay or a new
+	// subscriber may have claimed some of them since.
+	page.OnlyLook = true
+	still, err := q.ArchiveRange(ctx, page)
+	if err != nil {
+		return result, err
+	}
+	result.Events, err = q.DeletePublished(ctx, onlyOffered(allowed, still.Expired))
 	return result, err
 }
 

@@ -1,6 +1,7 @@
 package db_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -95,6 +97,72 @@ func TestDeletePublishedEvent(t *testing.T) {
 			}
 			exec(t, tx, deleteTheEvent)
 			wantFate(t, tx, c.want)
+		})
+	}
+}
+
+// The trigger trusts the archive's own check, so that check must see whatever happens to an event
+// while the archive copies it.
+func TestArchiveKeepsWhatIsClaimedMeanwhile(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, claim string
+		blocks      bool // on the event's lock, so the archive's own transaction runs it
+		want        string
+	}{
+		{"nothing", "SELECT", false, "deleted"},
+		{"a replay from an earlier event", owes(mail, earlierEvent, replay), false, "published"},
+		{"a new subscriber", subscribes(crm), false, "published"},
+		{"a dropped type", subscribes(crm) + ";" + subscriberHas(crm, "types = '{Paid}', patterns = '{Paid}'"), false, "published"},
+		{"a resend", owes(mail, theEvent, resend), true, "published"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			d := exampleDatabase(t)
+			exec(t, d.Pool, eventHas(theEvent, publishedLongAgo), hasMarked(mail, theEvent))
+			claim := func(_ context.Context, tx pgx.Tx, _ []int64) error {
+				if c.blocks {
+					exec(t, tx, c.claim)
+				} else {
+					exec(t, d.Pool, c.claim)
+				}
+				return nil
+			}
+			must(admin.Archive(t.Context(), d.Pool, admin.ArchiveOptions{Copy: claim, Pause: -1}))(t)
+			wantFate(t, d.Pool, c.want)
+		})
+	}
+}
+
+func TestTriggerTrustsOnlyTheArchivesCheck(t *testing.T) {
+	t.Parallel()
+	d := exampleDatabase(t)
+	role, _ := d.AsRole(t)
+	exec(t, d.Pool, eventHas(theEvent, publishedLongAgo), eventHas(sameBit, publishedLongAgo), hasMarked(mail, sameBit),
+		"GRANT USAGE ON SCHEMA events TO "+role, "GRANT SELECT, DELETE ON events.outbox TO "+role)
+	hides := func(table string) given {
+		return given{"ALTER TABLE events." + table + " ENABLE ROW LEVEL SECURITY", "SET LOCAL ROLE " + role}
+	}
+	usersTrigger := given{
+		"CREATE FUNCTION tidy() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN " + deleteTheEvent + "; RETURN NULL; END $$",
+		"CREATE TRIGGER tidy AFTER DELETE ON events.outbox FOR EACH ROW EXECUTE FUNCTION tidy()",
+	}
+	for _, c := range []struct {
+		name     string
+		given    given
+		archived int64
+	}{
+		{"a later statement", nil, sameBit},
+		{"a statement of another trigger", usersTrigger, sameBit},
+		{"the subscribers are hidden", hides("outbox_subscriber"), theEvent},
+		{"the owed rows are hidden", hides("outbox_owed"), theEvent},
+		{"the periods are hidden", hides("outbox_period"), theEvent},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			tx := begin(t, d, c.given...)
+			must(eventsdb.New(tx).DeletePublished(t.Context(), []int64{c.archived}))(t)
+			exec(t, tx, deleteTheEvent)
+			wantFate(t, tx, "published")
 		})
 	}
 }

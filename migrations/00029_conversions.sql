@@ -209,7 +209,10 @@ BEGIN
             RETURN OLD;
         END IF;
     END IF;
-    IF current_setting('outbox.erasing', true) = 'on' THEN
+    IF current_setting('outbox.erasing', true) = 'on'
+       OR pg_trigger_depth() = 1 AND current_setting('outbox.checked_at', true)
+           = extract(epoch FROM statement_timestamp())::text
+    THEN
         RETURN OLD;
     END IF;
     IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.since < 'infinity')

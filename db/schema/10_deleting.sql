@@ -7,6 +7,9 @@
 --   - an unpublished event that the audit or OnPublished has yet to get
 -- One statement checks all cases, because a failure turns a pending event into an owed one.
 --
+-- The archive checks the same cases for a whole page, after it has locked the events. Its DELETE
+-- says so in outbox.checked_at, which covers neither later statements nor those of other triggers.
+--
 -- A row reader (07_retry_columns.sql) protects no event. Its dead letter becomes published if it
 -- is skipped, since the DELETE has discarded it.
 --
@@ -29,7 +32,10 @@ BEGIN
             RETURN OLD;
         END IF;
     END IF;
-    IF current_setting('outbox.erasing', true) = 'on' THEN
+    IF current_setting('outbox.erasing', true) = 'on'
+       OR pg_trigger_depth() = 1 AND current_setting('outbox.checked_at', true)
+           = extract(epoch FROM statement_timestamp())::text
+    THEN
         RETURN OLD;
     END IF;
     IF NOT EXISTS (SELECT FROM events.outbox_subscriber s WHERE s.since < 'infinity')

@@ -11,9 +11,21 @@ import (
 
 const ArchiveRange = `-- name: ArchiveRange :one
 WITH
-named AS MATERIALIZED (
-    SELECT u.name, u.patterns, u.since
-    FROM events.outbox_subscriber u
+page AS MATERIALIZED (
+    SELECT
+        o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.occurred_at, o.published_at,
+        now() - $2::bigint * interval '1 microsecond' AS cutoff
+    FROM events.outbox o
+    WHERE o.id > $3::bigint
+    ORDER BY o.id
+    LIMIT $4::bigint
+),
+marks AS MATERIALIZED (
+    SELECT u.patterns, u.since, b.block, (
+        SELECT m.bits FROM events.outbox_mark m WHERE m.subscriber = u.name AND m.block = b.block
+    ) AS bits
+    FROM events.outbox_subscriber u,
+        (SELECT DISTINCT p.id >> 10 AS block FROM page p WHERE p.published_at < p.cutoff) b
     WHERE u.since < 'infinity'
 ),
 range AS MATERIALIZED (
@@ -43,22 +55,16 @@ range AS MATERIALIZED (
             AND NOT EXISTS (
                 SELECT FROM events.outbox_backlog(page.id, page.event_type, page.published_at)
             )
-            -- Each of those subscribers that wants the event has processed it.
-            AND NOT EXISTS (
-                SELECT FROM named s
-                WHERE page.event_type LIKE ANY (s.patterns)
-                    AND page.published_at >= s.since
-                    AND NOT EXISTS (SELECT FROM events.outbox_bit(s.name, page.id))
+            -- Each subscriber that wants the event has processed it.
+            AND page.id NOT IN (
+                SELECT p.id
+                FROM page p
+                JOIN marks m ON m.block = p.id >> 10
+                WHERE get_bit(m.bits, (p.id & 1023)::int) IS DISTINCT FROM 1
+                    AND p.event_type LIKE ANY (m.patterns)
+                    AND p.published_at >= m.since
             ) AS expired
-    FROM (
-        SELECT
-            o.id, o.aggregate_type, o.aggregate_id, o.event_type, o.occurred_at, o.published_at,
-            now() - $2::bigint * interval '1 microsecond' AS cutoff
-        FROM events.outbox o
-        WHERE o.id > $3::bigint
-        ORDER BY o.id
-        LIMIT $4::bigint
-    ) page
+    FROM page
 ),
 locked AS (
     SELECT o.id
@@ -113,10 +119,9 @@ type ArchiveRangeRow struct {
 // OFFSET 0 forces an index lookup for each event, instead of a scan of all of events.outbox_owed.
 // rule:pending
 // Indexes: outbox_pkey, outbox_owed_pkey, outbox_owed_aggregate_idx, outbox_mark_pkey.
-// named: the subscribers that may still need a published event. Those are the subscribers of named
-// groups, which track their own progress, and those that are or were missing.
-// range: the page. An old event has expired unless a subscriber still needs it. The trigger
-// outbox_keep_owed applies the same rules.
+// marks: the bits of each subscriber that tracks its own progress, read once for each block.
+// range: an old event has expired unless a subscriber still needs it. These must be the rules of
+// the trigger outbox_keep_owed, which DeletePublished skips.
 // locked: locks the expired events. A dry run never evaluates this CTE.
 func (q *Queries) ArchiveRange(ctx context.Context, arg ArchiveRangeParams) (ArchiveRangeRow, error) {
 	row := q.db.QueryRow(ctx, ArchiveRange,
@@ -140,10 +145,22 @@ const DeletePublished = `-- name: DeletePublished :execrows
 DELETE FROM events.outbox
 WHERE id = ANY ((SELECT $1::bigint[])::bigint[])
     AND published_at IS NOT NULL
+    AND (
+        SELECT set_config('outbox.checked_at', CASE
+            WHEN row_security_active('events.outbox_subscriber') THEN ''
+            WHEN row_security_active('events.outbox_owed') THEN ''
+            WHEN row_security_active('events.outbox_period') THEN ''
+            ELSE extract(epoch FROM statement_timestamp())::text
+        END, true)
+    ) IS NOT NULL
 `
 
-// Deletes the given events if they are published. The (SELECT) hides the array's length from the
-// planner, which might otherwise choose a sequential scan.
+// Deletes the given events if they are published. The caller must have locked them, and then have
+// found them expired in a later ArchiveRange. The trigger outbox_keep_owed trusts that check for
+// this one statement, unless row-level security may have hidden rows from it.
+//
+// The (SELECT) hides the array's length from the planner, which might otherwise choose a sequential
+// scan.
 // Index: outbox_pkey.
 func (q *Queries) DeletePublished(ctx context.Context, ids []int64) (int64, error) {
 	result, err := q.db.Exec(ctx, DeletePublished, ids)
