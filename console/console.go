@@ -113,6 +113,13 @@ func userOf(r *http.Request) string {
 // pageTimeout limits the database queries of one page.
 const pageTimeout = 15 * time.Second
 
+// mayScanOn reports whether a list or search whose page is not full may take another step. It
+// keeps two thirds of [pageTimeout] for that step, and for the rest of the page.
+func mayScanOn(ctx context.Context) bool {
+	deadline, _ := ctx.Deadline()
+	return time.Until(deadline) > pageTimeout*2/3
+}
+
 // contentSecurityPolicy restricts pages to same-origin resources, and forbids framing by other
 // origins.
 const contentSecurityPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'self'; base-uri 'none'"

@@ -30,6 +30,8 @@ type site struct {
 	*httptest.Server
 	db  *pgtest.DB
 	log bytes.Buffer
+	// hurried gives each request so little time that a scan pauses after its first step.
+	hurried bool
 }
 
 func open(t *testing.T, change func(*console.Config)) *site {
@@ -49,7 +51,14 @@ func openOn(t *testing.T, db *pgtest.DB, change func(*console.Config)) *site {
 		t.Fatal(err)
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/ops/outbox/", http.StripPrefix("/ops/outbox", c))
+	mux.HandleFunc("/ops/outbox/", func(w http.ResponseWriter, r *http.Request) {
+		if s.hurried {
+			ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
+			defer cancel()
+			r = r.WithContext(ctx)
+		}
+		http.StripPrefix("/ops/outbox", c).ServeHTTP(w, r)
+	})
 	s.Server = httptest.NewServer(mux)
 	t.Cleanup(s.Close)
 	return s

@@ -201,7 +201,7 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *status.Overview, v url
 		page.Newest = !newest
 		backwards = true
 	}
-	list, err := c.listEvents(r.Context(), p.Filter, page)
+	list, err := c.listEvents(r.Context(), p.Filter, p.Query, page)
 	if err != nil {
 		return err
 	}
@@ -223,16 +223,22 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *status.Overview, v url
 		q.Set(name, fmt.Sprint(id))
 		return "events?" + q.Encode()
 	}
-	if n := len(p.Rows); n > 0 {
-		if page.After != nil && (!backwards || list.Next != nil) {
-			p.PrevHref = pageLink("before", p.Rows[0].ID)
-		}
-		if backwards {
-			p.NextHref = pageLink("after", p.Rows[n-1].ID)
-		}
+	further := "" // the link that continues the scan in its own direction
+	switch {
+	case list.Next == nil:
+	case backwards:
+		further = pageLink("before", *list.Next)
+		p.PrevHref = further
+	default:
+		further = pageLink("after", *list.Next)
+		p.NextHref = further
 	}
-	if !backwards && list.Next != nil {
-		p.NextHref = pageLink("after", *list.Next)
+	switch n := len(p.Rows); {
+	case n == 0 || page.After == nil:
+	case backwards:
+		p.NextHref = pageLink("after", p.Rows[n-1].ID)
+	default:
+		p.PrevHref = pageLink("before", p.Rows[0].ID)
 	}
 	q := filterParams(p.Filter)
 	if !p.OldestFirst {
@@ -246,7 +252,7 @@ func (p *eventsPage) list(r *http.Request, c *Console, o *status.Overview, v url
 	p.offerWithdrawal()
 	p.offerBulk()
 	if len(p.Rows) == 0 {
-		p.explainEmpty(page.After != nil)
+		p.explainEmpty(page.After != nil, further)
 	}
 	return nil
 }
@@ -281,6 +287,7 @@ func (p *eventsPage) count(r *http.Request, c *Console, complete bool) error {
 		if err != nil {
 			return err
 		}
+		n = max(n, len(p.Rows)) // The list can reach further than the count.
 	}
 	p.Count = words.Count(int64(n))
 	if !complete {
@@ -373,14 +380,15 @@ func (p *eventsPage) offerOnAll(text string, verb inspect.Verb, f inspect.Filter
 }
 
 // explainEmpty fills in the message for a page without rows. paged is true unless it is the first.
-func (p *eventsPage) explainEmpty(paged bool) {
+// further continues a scan that has run out of time, and is empty otherwise.
+func (p *eventsPage) explainEmpty(paged bool, further string) {
 	everywhere := filterParams(p.Filter)
 	everywhere.Set("state", string(states.All))
 	switch {
-	case p.NextHref != "": // The scan has stopped at its limit.
+	case further != "":
 		p.EmptyTitle = "Nothing found so far"
-		p.EmptyText = "Searched " + words.Count(inspect.LookAtMost) + " events."
-		p.EmptyButtons = []button{{Text: "Search further back", Href: p.NextHref}}
+		p.EmptyText = "The search has paused before it reached all events."
+		p.EmptyButtons = []button{{Text: "Search further", Href: further}}
 	case paged:
 		p.EmptyTitle = "No more events"
 		p.EmptyText = "Other pages of this list may have some."

@@ -71,7 +71,9 @@ type transcript struct {
 // fresh returns a new console, so that no text depends on the age of a cached overview.
 func (r *transcript) fresh(t *testing.T) *site {
 	t.Helper()
-	return openOn(t, r.db, r.change)
+	s := openOn(t, r.db, r.change)
+	s.hurried = r.hurried
+	return s
 }
 
 func (r *transcript) record(t *testing.T, title, page, marker string) {

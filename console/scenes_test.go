@@ -300,6 +300,7 @@ func playScheduled(t *testing.T, r *transcript) {
 
 func playScheduledSearch(t *testing.T, r *transcript) {
 	r.addFarScheduled(t)
+	r.hurried = true
 	r.get(t, "scheduled?key-prefix=fa")
 	r.get(t, "scheduled?key-prefix=far")
 }

@@ -57,7 +57,7 @@ func (c *Console) showScheduled(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	f := inspect.ScheduledFilter{KeyPrefix: v.Get("key-prefix"), Overdue: v.Has("overdue"), Limit: pageSize}
-	list, err := inspect.PageScheduled(r.Context(), c.cfg.DB, f, v.Get("after"))
+	list, err := inspect.PageScheduled(r.Context(), c.cfg.DB, f, v.Get("after"), func() bool { return mayScanOn(r.Context()) })
 	if err != nil {
 		return explainScheduled(err)
 	}

@@ -65,6 +65,13 @@ func TestScheduledSearchIsBounded(t *testing.T) {
 	t.Parallel()
 	s := open(t, nil)
 	s.addFarScheduled(t)
+	for _, prefix := range []string{"fa", "far"} {
+		if got := fmt.Sprint(rowLinks(s.shows(t, "scheduled?key-prefix="+prefix))); got != "[far farther]" {
+			t.Errorf("with enough time, the prefix %s finds %s", prefix, got)
+		}
+	}
+
+	s.hurried = true
 	s.shows(t, "scheduled?key-prefix=fa", emptyState, nextPage)
 	first := s.shows(t, "scheduled?key-prefix=far")
 	wantIn(t, first, pager, "1 Jan 2100")

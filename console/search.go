@@ -60,9 +60,10 @@ func listCommand(f inspect.Filter, q search.Query, page states.Page) string {
 	return line
 }
 
-// search runs one step of a search, and returns the page's HTTP status. A step scans a limited
-// range of events, and links to the next step. This is the console's only call of [inspect.Search].
-// It offers no action on all matches, because that would include events that no step has shown.
+// search runs one step of a search, and returns the page's HTTP status. A step ends when its page
+// is full or its time is up, and links to the next step. This is the console's only search in
+// payloads. It offers no action on all matches, because that would include events that no step has
+// shown.
 //
 // A match reveals part of a payload, so a search in the data obeys [Config.Payloads]. A search for
 // a correlation id does not, because an event's page shows that id to every user.
@@ -88,12 +89,9 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *status.Overview, v u
 		return http.StatusOK, nil
 	}
 
-	found, err := inspect.Search(r.Context(), c.cfg.DB, p.Filter, p.Query, page)
+	found, err := c.listEvents(r.Context(), p.Filter, p.Query, page)
 	if err != nil {
 		return 0, err
-	}
-	if p.Filter.State == states.Dead {
-		found.Events = dropWithdrawn(found.Events)
 	}
 	var ids []int64
 	for _, e := range found.Events {
@@ -116,12 +114,15 @@ func (p *eventsPage) search(r *http.Request, c *Console, o *status.Overview, v u
 	if p.Query.CorrelationID != "" {
 		p.EmptyText = "No event or aggregate was found by this text, so it was read as a correlation id. " + p.EmptyText
 	}
+	if found.Next != nil {
+		return http.StatusOK, nil
+	}
 	return http.StatusNotFound, nil
 }
 
 // describeStep reports how many events a step found and how far back it searched. start is the URL
 // of the first step.
-func (p *eventsPage) describeStep(found inspect.SearchResult, continued bool, start string) {
+func (p *eventsPage) describeStep(found inspect.Listing, continued bool, start string) {
 	p.Count = words.Count(int64(len(found.Events)))
 	p.Match = matchWords(len(found.Events))
 	p.EmptyTitle = "Nothing matches"

@@ -1,6 +1,8 @@
 package console_test
 
 import (
+	"fmt"
+	"html"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -9,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 )
 
@@ -164,3 +167,40 @@ func TestListShowsItsSubscriber(t *testing.T) {
 		t.Errorf("an action on selected events is for %q", got)
 	}
 }
+
+// A scan fills its page. If it runs out of time, it claims nothing, and links to the rest.
+func TestScansContinue(t *testing.T) {
+	t.Parallel()
+	s := open(t, nil)
+	const last = 2*inspect.LookAtMost + 3
+	s.db.Exec(t, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, published_at, payload)
+		SELECT 'order', gen_random_uuid(), kind, now(), jsonb_build_object('kind', kind)
+		FROM generate_series(1, $1::int) i,
+			LATERAL (SELECT CASE i WHEN 1 THEN 'First' WHEN $1 THEN 'Last' ELSE 'Common' END AS kind) e
+		ORDER BY i`, last)
+	for path, want := range map[string][]string{
+		"events?state=all&type=First":                    {"1"},
+		"events?state=published&type=Last&order=oldest":  {fmt.Sprint(last)},
+		"events?state=all&type=Last&before=1":            {fmt.Sprint(last)},
+		"events?find=kind%3DFirst":                       {"1"},
+		"events?state=all&type=None":                     nil,
+		"events?state=all&correlation-id=none&type=Last": nil,
+	} {
+		s.hurried = false
+		page := s.shows(t, path)
+		if got := listedIDs(page); !slices.Equal(got, want) || want == nil && !strings.Contains(page, "Nothing matches") {
+			t.Errorf("%s lists %v, want %v", path, got, want)
+		}
+
+		s.hurried = true
+		page = s.shows(t, path, "Nothing found", "Search further")
+		for listedIDs(page) == nil && strings.Contains(page, "Search further") {
+			page = s.shows(t, html.UnescapeString(searchFurther.FindStringSubmatch(page)[1]))
+		}
+		if got := listedIDs(page); !slices.Equal(got, want) {
+			t.Errorf("in several requests, %s lists %v, want %v", path, got, want)
+		}
+	}
+}
+
+var searchFurther = regexp.MustCompile(`href="([^"]+)">Search further`)

@@ -201,7 +201,7 @@ func TestRoles(t *testing.T) {
 		viewer := connectAs(t, server, database, "outbox_viewer", "")
 		equal(t, "cancelled", must(actions.CancelScheduled(ctx, operator, "a", "b", "c"))(t), []string{"c"})
 		exec(t, publisher, "SELECT events.schedule('seen', now() + '1h', 'order', 1, 'Reminder')")
-		seen := must(inspect.PageScheduled(ctx, viewer, inspect.ScheduledFilter{KeyPrefix: "seen"}, ""))(t).Events[0]
+		seen := must(inspect.PageScheduled(ctx, viewer, inspect.ScheduledFilter{KeyPrefix: "seen"}, "", func() bool { return true }))(t).Events[0]
 		if err := actions.CancelScheduledEvent(ctx, operator, seen.Key, seen.ScheduledAt, actions.Order{}); err != nil {
 			t.Error(err)
 		}

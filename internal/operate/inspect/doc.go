@@ -3,8 +3,8 @@
 //
 // Choose the function by what you have and what you need:
 //
-//   - [List] takes a [Filter], and returns one page of events. [Count] only counts them.
-//   - [Search] is like List, but also tests payloads. It is slower, and works in bounded steps.
+//   - [Scan] takes a [Filter] and conditions on payloads, and fills one page of events in bounded
+//     steps. [List] runs only the first step, and [Count] only counts.
 //   - [Read] takes event ids, and returns those events.
 //   - [Show] takes one event id, and returns all details: the payload, the failed attempts, and
 //     each subscriber's outcome. [LookAround] adds the related events.

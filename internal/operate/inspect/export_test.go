@@ -14,9 +14,9 @@ func FindInPages(ctx context.Context, db transaction.DB, f Filter, limit, pageSi
 	return scanInPages(ctx, db, (*states.Roster).ScanParts, f, limit, pageSize)
 }
 
-// SearchWithin is like [Search], but lets tests choose the limits of a step.
+// SearchWithin runs one step of a search, with the given limits.
 func SearchWithin(
 	ctx context.Context, db transaction.DB, f Filter, q search.Query, p states.Page, events int64, timeout time.Duration,
-) (SearchResult, error) {
-	return searchWithin(ctx, db, f, q, p, search.Limits{Events: events, Timeout: timeout})
+) (Listing, error) {
+	return Scan{Filter: f, Query: q, Page: p}.step(ctx, db, search.Limits{Events: events, Timeout: timeout})
 }

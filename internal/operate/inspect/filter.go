@@ -215,51 +215,6 @@ func (f Filter) String() string {
 	return text
 }
 
-// Listing is one page of events.
-type Listing struct {
-	// Events holds the matching events, without payloads.
-	Events []states.Event
-	// Next is the [states.Page].After of the next page, or nil on the last page. If few events match,
-	// a page can be short or even empty although Next is set: see [LookAtMost].
-	Next *int64
-}
-
-// LookAtMost limits how many events [List] examines in each of the index scans for one page, so
-// that it returns quickly however large the table is.
-const LookAtMost = 50_000
-
-// List returns one page of the events that match f, sorted by id and without payloads. To read all
-// matches, call it again with [Listing].Next until that is nil.
-func List(ctx context.Context, db transaction.DB, f Filter, p states.Page) (l Listing, err error) {
-	defer errtext.Wrap(&err, "list events")
-	if err := errors.Join(f.Validate(), p.Validate()); err != nil {
-		return l, err
-	}
-
-	l.Events = []states.Event{}
-	err = WithScan(ctx, db, f, func(r *states.Roster, filter states.Filter) (err error) {
-		l.Next, err = r.ScanPage(ctx, filter, p, LookAtMost, func(e states.Event) { l.Events = append(l.Events, e) })
-		if err != nil {
-			return err
-		}
-		return completePage(ctx, r, f, p, l.Events)
-	})
-	return l, err
-}
-
-// completePage fills in the aggregate keys and attempt counts of events. If the first
-// page is empty, it checks that f.Subscriber exists, so that a typo does not look like an empty
-// backlog.
-func completePage(ctx context.Context, r *states.Roster, f Filter, p states.Page, events []states.Event) error {
-	if len(events) == 0 && p.After == nil && f.Subscriber != "" {
-		return CheckSubscriberExists(ctx, r.Queries, f.Subscriber)
-	}
-	if err := addAggregateKeys(ctx, r.Queries, events); err != nil {
-		return err
-	}
-	return countAttempts(ctx, r.Queries, events)
-}
-
 // Count returns how many events match f, up to limit. It examines no more events than [List] does
 // for one page. complete is false if it stopped early, in which case n is a lower bound.
 func Count(ctx context.Context, db transaction.DB, f Filter, limit int) (n int, complete bool, err error) {

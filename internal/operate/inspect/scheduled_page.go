@@ -28,8 +28,8 @@ type ScheduledPage struct {
 	Events []ScheduledEvent
 	// Next is the cursor of the next page. It is empty on the last page.
 	Next string
-	// SearchedUntil is zero unless the scan stopped after [LookAtMost] events. It is then the time
-	// in the schedule that the scan reached, and the page may be short or empty.
+	// SearchedUntil is zero unless the scan ended with a step of [LookAtMost] events. It is then
+	// the time in the schedule that the scan reached.
 	SearchedUntil time.Time
 }
 
@@ -37,17 +37,32 @@ type ScheduledPage struct {
 var ErrInvalidCursor = errors.New("invalid cursor")
 
 // PageScheduled returns one page of scheduled events, in the order in which workers will publish
-// them. Pass an empty cursor for the first page. Unlike [ListScheduled], it reads at most 50,000
-// events.
+// them. Pass an empty cursor for the first page. Unlike [ListScheduled], it reads in steps of
+// [LookAtMost] events. It continues until the page is full, as long as mayContinue returns true.
 //
 // An event whose key equals f.KeyPrefix is found however far ahead it is scheduled. It comes first
-// on the first page, and does not count towards f.Limit.
-func PageScheduled(ctx context.Context, db transaction.DB, f ScheduledFilter, cursor string) (page ScheduledPage, err error) {
+// on the first page, which can then exceed f.Limit by one.
+func PageScheduled(
+	ctx context.Context, db transaction.DB, f ScheduledFilter, cursor string, mayContinue func() bool,
+) (page ScheduledPage, err error) {
 	defer errtext.Wrap(&err, "list the scheduled events")
-	limit := cmp.Or(f.Limit, defaultScheduledLimit)
-	if limit < 0 {
-		return page, fmt.Errorf("the limit %d is negative", limit)
+	f.Limit = cmp.Or(f.Limit, defaultScheduledLimit)
+	if f.Limit < 0 {
+		return page, fmt.Errorf("the limit %d is negative", f.Limit)
 	}
+	for {
+		step, err := scheduledStep(ctx, db, f, cursor)
+		f.Limit -= len(step.Events)
+		step.Events = append(page.Events, step.Events...)
+		page = step
+		cursor = step.Next
+		if err != nil || step.SearchedUntil.IsZero() || f.Limit <= 0 || !mayContinue() {
+			return page, err
+		}
+	}
+}
+
+func scheduledStep(ctx context.Context, db transaction.DB, f ScheduledFilter, cursor string) (page ScheduledPage, err error) {
 	after, err := parseScheduledPosition(cursor)
 	if err != nil {
 		return page, err
@@ -59,7 +74,7 @@ func PageScheduled(ctx context.Context, db transaction.DB, f ScheduledFilter, cu
 			return err
 		}
 		// The extra row shows whether there is a next page.
-		rows, err := q.ScanScheduled(ctx, f.scanParams(after, limit+1, now))
+		rows, err := q.ScanScheduled(ctx, f.scanParams(after, f.Limit+1, now))
 		if err != nil {
 			return err
 		}
@@ -68,7 +83,7 @@ func PageScheduled(ctx context.Context, db transaction.DB, f ScheduledFilter, cu
 		if cursor == "" {
 			keys = append(keys, f.KeyPrefix)
 		}
-		for _, row := range rows[:min(limit, len(rows))] {
+		for _, row := range rows[:min(f.Limit, len(rows))] {
 			if row.Matches && row.Key != f.KeyPrefix {
 				keys = append(keys, row.Key)
 			}
@@ -77,8 +92,8 @@ func PageScheduled(ctx context.Context, db transaction.DB, f ScheduledFilter, cu
 				page.SearchedUntil = pgvalue.FiniteOrZero(row.NextAt)
 			}
 		}
-		if len(rows) > limit {
-			page.Next = scheduledCursor(rows[limit-1])
+		if len(rows) > f.Limit {
+			page.Next = scheduledCursor(rows[f.Limit-1])
 		}
 
 		events, err := readScheduled(ctx, q, keys, now)

@@ -24,12 +24,12 @@ func addPayload(t *testing.T, db *pgtest.DB, payload string) int64 {
 		VALUES ('order', gen_random_uuid(), 'Placed', $1::text::jsonb, now()) RETURNING id`, payload)
 }
 
-// searchToEnd runs all steps of a search, and returns the matching ids in ascending order.
+// searchToEnd reads all pages of a search, and returns the matching ids in ascending order.
 func searchToEnd(t *testing.T, db *pgtest.DB, f inspect.Filter, q search.Query) (ids []int64) {
 	t.Helper()
 	page := states.Page{Limit: 3, Newest: true}
 	for {
-		found, err := inspect.Search(t.Context(), db.Pool, f, q, page)
+		found, err := inspect.Scan{Filter: f, Query: q, Page: page, Continue: always}.Fill(t.Context(), db.Pool)
 		if err != nil {
 			t.Fatalf("%q: %v", q, err)
 		}

@@ -24,7 +24,7 @@ type Limits struct {
 // maxSearchBatch is the most events that a [states.Source] reads between two checks of [Limits].
 const maxSearchBatch = 4000
 
-// Query holds the conditions that inspect.Search tests payloads against. An event must match every
+// Query holds the conditions that inspect.Scan tests payloads against. An event must match every
 // field that is set.
 //
 // Query is separate from inspect.Filter because searched values can be personal data: the audit
@@ -54,15 +54,20 @@ func (q Query) Validate() error {
 	return err
 }
 
-// Result is what one step has found. inspect.SearchResult documents the fields.
+// Result is what one or more steps have found.
 type Result struct {
-	Events   []states.Event
-	Next     *int64
+	// Events holds the matching events, without payloads.
+	Events []states.Event
+	// Next is the [states.Page].After that continues the scan, or nil if no event is left.
+	Next *int64
+	// Searched counts the events whose payloads were searched, whether they match or not.
 	Searched int64
-	Reached  *time.Time
+	// Reached is when the last searched event occurred. It is nil if no event was searched, or if
+	// that time is infinite.
+	Reached *time.Time
 }
 
-// Step is the state of one call of inspect.Search.
+// Step is the state of a search within one transaction.
 type Step struct {
 	Roster *states.Roster
 	Filter states.Filter

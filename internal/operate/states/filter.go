@@ -28,7 +28,7 @@ type Filter struct {
 	SkipWithdrawn bool
 }
 
-// Page selects one page of the results of inspect.List or inspect.Search.
+// Page selects one page of the results of an inspect.Scan.
 type Page struct {
 	// Limit is the maximum number of events on the page. It must be at least 1.
 	Limit int

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -53,9 +54,9 @@ func newListCommand(app *cli.App, state states.State) *cobra.Command {
 subscribers, it has a line for each subscriber that has not received it. On a terminal, long values
 are shortened, or move below their line. In a pipe, and with -o wide, each line is complete.
 
---data and --correlation-id search the payloads, from the newest event back. Each call scans about
-100,000 events at most, says how far it went, and prints the command that continues. For the syntax
-of --data, see ` + manual.URL + "console.md#find-the-event"
+The command reads until its page is full, or the table ends. Ctrl-C prints what it has found, and
+where to continue. --data and --correlation-id search the payloads, from the newest event back. For
+the syntax of --data, see ` + manual.URL + "console.md#find-the-event"
 
 	var filter inspect.Filter
 	page := states.Page{Limit: 50}
@@ -86,8 +87,8 @@ of --data, see ` + manual.URL + "console.md#find-the-event"
 			return errors.Join(CheckFilter(filter), checkSearch(cmd, search, page))
 		},
 		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-			p, err := readPage(ctx, conn, cmd, filter, search, page)
-			if err != nil || len(p.Events) > 0 || page.After != nil {
+			p, err := readPage(ctx, app, conn, cmd, inspect.Scan{Filter: filter, Query: search, Page: page})
+			if err != nil || len(p.Events) > 0 || page.After != nil || p.interrupted {
 				return p, err
 			}
 			p.hint = typeHint(filter.EventType)
@@ -110,31 +111,54 @@ type Page struct {
 	filtered bool         // whether there is a filter besides the state
 	hint     string       // why no event matches, or ""
 	now      time.Time    // the database's time
+
+	interrupted bool // whether Ctrl-C has ended the scan at Next
 }
 
-// readPage reads one page of a list, or one step of a search if q is not zero.
-func readPage(ctx context.Context, conn *pgx.Conn, cmd *cobra.Command, f inspect.Filter, q search.Query, page states.Page) (*Page, error) {
+// readPage fills one page of a list or search. After Ctrl-C it returns the events that it has
+// found.
+func readPage(ctx context.Context, app *cli.App, conn *pgx.Conn, cmd *cobra.Command, scan inspect.Scan) (*Page, error) {
 	now, err := database.Queries(conn).ServerTime(ctx)
 	if err != nil {
 		return nil, err
 	}
-	p := &Page{state: f.State, filtered: f != inspect.Filter{State: f.State} || !q.IsZero(), now: now.Time}
-	if q.IsZero() {
-		list, err := inspect.List(ctx, conn, f, page)
-		p.Events = list.Events
-		p.Next = list.Next
-		return p, err
+	searches := !scan.Query.IsZero()
+	scan.Page.Newest = scan.Page.Newest || searches
+
+	watching := cmd.Flags().Changed("watch")
+	progress := app.Stderr
+	if watching {
+		progress = io.Discard
+	}
+	found, err := Fill(ctx, conn, scan, progress)
+	interrupted := err != nil && errors.Is(ctx.Err(), context.Canceled) && found.Next != nil && !watching
+	if err != nil && !interrupted {
+		return nil, err
 	}
 
-	page.Newest = true
-	found, err := inspect.Search(ctx, conn, f, q, page)
-	p.Events = found.Events
-	p.Next = found.Next
-	p.Search = &searchProgress{Searched: found.Searched, BackTo: found.Reached}
-	if found.Next != nil {
-		p.Search.NextCommand = nextSearchCommand(cmd, f, q, *found.Next)
+	p := &Page{
+		Events:      found.Events,
+		Next:        found.Next,
+		state:       scan.Filter.State,
+		filtered:    scan.Filter != inspect.Filter{State: scan.Filter.State} || searches,
+		now:         now.Time,
+		interrupted: interrupted,
 	}
-	return p, err
+	if searches {
+		p.Search = &searchProgress{Searched: found.Searched, BackTo: found.Reached}
+	}
+	if searches && found.Next != nil {
+		p.Search.NextCommand = nextSearchCommand(cmd, scan.Filter, scan.Query, *found.Next)
+	}
+	return p, nil
+}
+
+// ReadError says where to continue after Ctrl-C.
+func (p *Page) ReadError() error {
+	if !p.interrupted {
+		return nil
+	}
+	return fmt.Errorf("interrupted; to continue: --after %d", *p.Next)
 }
 
 // Footnote has the hint for an empty page, and says how to get the next page.
@@ -142,12 +166,12 @@ func (p *Page) Footnote() string { return strings.TrimSpace(p.hint + "\n" + p.co
 
 func (p *Page) continuation() string {
 	switch {
+	case p.interrupted:
+		return ""
 	case p.Search != nil:
 		return p.Search.note(p.Next)
 	case p.Next == nil:
 		return ""
-	case len(p.Events) == 0:
-		return fmt.Sprintf("none of %d events match; to look at the next ones: --after %d", inspect.LookAtMost, *p.Next)
 	}
 	return fmt.Sprintf("there are more: --after %d", *p.Next)
 }
@@ -156,9 +180,7 @@ func (p *Page) continuation() string {
 func (p *Page) Text(display screen.Screen) string {
 	switch {
 	case len(p.Events) > 0 || display.Width == 0:
-	case p.Next != nil && p.Search != nil:
-		return "no events match in this step\n"
-	case p.Next != nil:
+	case p.interrupted:
 		return ""
 	case p.filtered && p.state == states.Unpublished:
 		return "no events match in the state unpublished; --state all includes delivered events\n"

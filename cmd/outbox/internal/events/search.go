@@ -37,7 +37,7 @@ func checkSearch(cmd *cobra.Command, q search.Query, page states.Page) error {
 	return nil
 }
 
-// searchProgress says how far one step of a search went.
+// searchProgress says how far a search went.
 type searchProgress struct {
 	Searched    int64      `json:"searched"`
 	BackTo      *time.Time `json:"back_to"`

@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
+	"github.com/outbox/outbox/cmd/outbox/internal/events"
+	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
@@ -56,7 +58,9 @@ func (t *tail) start(ctx context.Context, conn *pgx.Conn, newest int) error {
 
 		t.highest.occurredAt = r.KnownOccurredAt
 		t.highest.fileNode = r.File
-		found, err := t.newest(ctx, tx, newest)
+		found, err := t.newest(newest, func(s inspect.Scan) (inspect.Listing, error) {
+			return inspect.List(ctx, tx, s.Filter, s.Page)
+		})
 		if err != nil {
 			return err
 		}
@@ -83,8 +87,20 @@ func (t *tail) start(ctx context.Context, conn *pgx.Conn, newest int) error {
 	return err
 }
 
-// newest returns the ids of the newest n matching events, in ascending order.
-func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) ([]int64, error) {
+// list replaces [tail.start] for --follow=false. No new event waits for it, so it searches the
+// whole table.
+func (t *tail) list(ctx context.Context, conn *pgx.Conn, newest int) error {
+	ctx, cancel := timeout.PerWait(ctx, database.QueryTimeout)
+	defer cancel()
+	found, err := t.newest(newest, func(s inspect.Scan) (inspect.Listing, error) {
+		return events.Fill(ctx, conn, s, t.app.Stderr)
+	})
+	t.tracker.add(found, false, time.Now())
+	return err
+}
+
+// newest returns the ids of the newest n matching events that read finds, in ascending order.
+func (t *tail) newest(n int, read func(inspect.Scan) (inspect.Listing, error)) ([]int64, error) {
 	if n == 0 {
 		return nil, nil
 	}
@@ -96,7 +112,7 @@ func (t *tail) newest(ctx context.Context, tx pgx.Tx, n int) ([]int64, error) {
 	for _, state := range wanted {
 		filter := t.filter
 		filter.State = state
-		list, err := inspect.List(ctx, tx, filter, states.Page{Limit: n, Newest: true})
+		list, err := read(inspect.Scan{Filter: filter, Page: states.Page{Limit: n, Newest: true}})
 		if err != nil {
 			return nil, err
 		}

@@ -58,7 +58,10 @@ separate line, and so does each further attempt.
 
 The command is read-only: it consumes no events, and needs no worker. If the database becomes
 unavailable, it reconnects and catches up. -o json prints events as sinks deliver them (CloudEvents
-1.0), once each.`,
+1.0), once each.
+
+A filter first shows its matches among about the newest 50,000 events. With --follow=false, the
+command searches the whole table for them.`,
 		Example: `  outbox tail
   outbox tail --failed
   outbox tail --type InvoicePaid --error-contains timeout
@@ -104,9 +107,16 @@ unavailable, it reconnects and catches up. -o json prints events as sinks delive
 			}
 		}
 
+		begin := t.start
+		if !follow {
+			begin = t.list
+		}
 		err := target.WithOutbox(ctx, 0, func(ctx context.Context, conn *pgx.Conn) error {
-			return t.start(ctx, conn, int(newest))
+			return begin(ctx, conn, int(newest))
 		})
+		if err != nil && !follow {
+			return err // An interrupted search must not look like one without a match.
+		}
 		if err == nil {
 			err = t.run(ctx, follow)
 		}
