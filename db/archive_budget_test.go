@@ -38,7 +38,11 @@ const insertOrders = `INSERT INTO events.outbox (aggregate_type, aggregate_id, e
 
 func TestArchiveBuffersPerEvent(t *testing.T) {
 	t.Parallel()
-	const old, recent, budget = 3000, 1000, 35
+	const (
+		old    = 3000
+		recent = 1000
+		budget = 35
+	)
 	for _, subscribers := range []int{1, 50} {
 		for _, failures := range []int{0, recent} {
 			t.Run(fmt.Sprintf("%d subscribers, %d failures", subscribers, failures), func(t *testing.T) {
@@ -66,7 +70,10 @@ func TestArchiveBuffersPerEvent(t *testing.T) {
 
 func TestArchiveBuffersPerUnpublishedPage(t *testing.T) {
 	t.Parallel()
-	const events, budget = 1000, 50
+	const (
+		events = 1000
+		budget = 50
+	)
 	d := pgtest.Database(t)
 	d.Exec(t, insertOrders, 20*events, nil)
 	subscribeMany(t, d, 50, 0)
