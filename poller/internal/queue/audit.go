@@ -84,7 +84,7 @@ func (ls *Lanes) Audit(running, unsettled []*Row) error {
 			return fmt.Errorf("an idle lane was not deleted: %+v", l)
 		}
 	}
-	for key, from := range ls.blocked {
+	for key, from := range ls.blocked.from {
 		if !ls.partitions.Has(partition.Of(key.ID)) {
 			return fmt.Errorf("event %d is noted as blocked in another worker's partition", from)
 		}

@@ -210,14 +210,29 @@ func TestBlockerIsResolvedElsewhere(t *testing.T) {
 	}
 }
 
-func TestBlockedAggregatesUseBoundedMemory(t *testing.T) {
+func TestBlockedAggregatesShareTheBudget(t *testing.T) {
 	t.Parallel()
-	blocked := make(blockedFrom, maxBlocked)
-	for i := range maxBlocked + 1 {
-		blocked.add(Aggregate{Type: strconv.Itoa(i)}, 5)
+	a, b, _ := sharingBudget(t)
+	budget := a.limits.Budget
+	block := func(ls *lanesFixture, n int) {
+		for i := range n {
+			ls.OfferPage([]*Row{{ID: 5, Aggregate: Aggregate{Type: strconv.Itoa(i)}, Blocked: true}})
+		}
 	}
-	expect.Equal(t, "aggregates", len(blocked), maxBlocked, "further ones are left to the sweep")
-	blocked.add(Aggregate{Type: "0"}, 4)
-	from, _ := blocked.take(Aggregate{Type: "0"})
+	block(a, 100)
+	expect.Equal(t, "free", budget.free(), budget.Bytes-100*blockedBytes, "they count")
+	block(a, maxBlocked+1)
+	block(b, maxBlocked)
+	expect.Equal(t, "aggregates", len(a.blocked.from), maxBlocked, "further ones are left to the sweep")
+	expect.Equal(t, "the other's", len(b.blocked.from), minBlocked, "the limit is shared")
+	expect.Equal(t, "the other's awaiting ones", len(b.blocked.awaiting.order), minBlocked, "they use memory too")
+	expect.Equal(t, "room", b.roomInRows(), 2, "the minimum remains")
+	a.blocked.add(Aggregate{Type: "0"}, 4)
+	from, _ := a.blocked.take(Aggregate{Type: "0"})
 	expect.Equal(t, "first blocked id", from, 4, "a known aggregate is still updated")
+
+	a.Discard()
+	b.Discard()
+	expect.Equal(t, "free", budget.free(), budget.Bytes, "none is blocked")
+	expect.Equal(t, "awaiting", len(a.blocked.awaiting.order), 0, "none is blocked")
 }

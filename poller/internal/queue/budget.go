@@ -6,8 +6,9 @@ import (
 )
 
 // Budget is the memory that the subscribers of a worker share. It covers the events in flight,
-// except for the first event of each running call. A payload that several subscribers hold counts
-// once. A subscriber may read more events if any of these rules gives it room:
+// except for the first event of each running call, and the blocked aggregates. A payload that
+// several subscribers hold counts once. A subscriber may read more events if any of these rules
+// gives it room:
 //
 //  1. Each subscriber has Minimum bytes outside the budget, and as many for replays and retries.
 //  2. Any subscriber may read ahead while less than half of the budget is used.
@@ -22,10 +23,11 @@ import (
 type Budget struct {
 	Bytes, Minimum int
 
-	used atomic.Int64
+	used    atomic.Int64 // the bytes of events
+	blocked atomic.Int64 // the number of entries in all blockedSets
 }
 
-func (b *Budget) free() int { return b.Bytes - int(b.used.Load()) }
+func (b *Budget) free() int { return b.Bytes - int(b.used.Load()+blockedBytes*b.blocked.Load()) }
 
 // account is one subscriber's use of the [Budget]. All numbers are bytes.
 type account struct {

@@ -72,8 +72,7 @@ type Lanes struct {
 	replaysNext bool // whether the next pick prefers a replay to a new event
 
 	reloads  reloadSet
-	blocked  blockedFrom
-	awaiting awaiting // see [Lanes.HurryBlocked]
+	blocked  blockedSet
 	suspects suspects
 	flow     flow.Control
 	recalls  []flow.Recall // requests to retry early, withheld until their events are settled
@@ -144,8 +143,7 @@ func New(limits Limits, toSettler func(Outcome)) *Lanes {
 		partitions:  partition.All,
 		byKey:       make(map[Aggregate]*lane),
 		reloads:     newReloadSet(),
-		blocked:     make(blockedFrom),
-		awaiting:    awaiting{listed: make(map[Aggregate]bool)},
+		blocked:     newBlockedSet(limits.Budget),
 		suspects:    make(suspects),
 		flow:        flow.New(limits.Rate),
 	}
@@ -167,8 +165,10 @@ func (ls *Lanes) OfferPage(rows []*Row) (taken, fresh int) {
 			continue
 		}
 		if r.Blocked && ls.limits.BlockOnFailure {
-			ls.blocked.add(r.Aggregate, r.ID)
-			ls.awaiting.push(r.Aggregate)
+			remembered := ls.blocked.add(r.Aggregate, r.ID)
+			if remembered {
+				ls.blocked.awaiting.push(r.Aggregate)
+			}
 			continue
 		}
 
@@ -386,9 +386,11 @@ func (ls *Lanes) discardPartitions(partitions partition.Set) {
 			r.reloadAfterSettle = false
 		}
 	}
-	maps.DeleteFunc(ls.blocked, func(key Aggregate, _ int64) bool {
-		return partitions.Has(partition.Of(key.ID))
-	})
+	for key := range ls.blocked.from {
+		if partitions.Has(partition.Of(key.ID)) {
+			ls.blocked.take(key)
+		}
+	}
 	ls.unlistPartitions(partitions)
 
 	for key, l := range ls.byKey {
@@ -512,6 +514,9 @@ func (ls *Lanes) forget(r *Row) {
 		return
 	}
 	ls.charge(r, -1)
+	if r.lane != nil && r.lane.inline[0] == r { // A queue that has outgrown it leaves a copy there.
+		r.lane.inline[0] = nil
+	}
 	if r.settling {
 		ls.account.settling -= r.size()
 	}

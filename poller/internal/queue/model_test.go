@@ -3,6 +3,7 @@ package queue
 import (
 	"bytes"
 	"math"
+	"reflect"
 	"slices"
 	"strconv"
 	"testing"
@@ -41,6 +42,8 @@ func TestLanesNeitherLoseNorReorder(t *testing.T) {
 			m.step(steps[m.choose(len(steps), "step")])
 		}
 
+		m.checkReachableRows(reflect.ValueOf(m.lanes), map[uintptr]bool{})
+
 		m.atRest = true
 		for round := 0; len(m.unfinished()) > 0; round++ {
 			if round > 10*len(m.events) {
@@ -52,6 +55,10 @@ func TestLanesNeitherLoseNorReorder(t *testing.T) {
 			}
 		}
 		m.step(m.settle)
+		m.checkReachableRows(reflect.ValueOf(m.lanes), map[uintptr]bool{})
+		if b := limits.Budget; b != nil && int(b.blocked.Load()) != len(m.lanes.blocked.from) {
+			t.Fatalf("the budget counts %d blocked aggregates, want %d", b.blocked.Load(), len(m.lanes.blocked.from))
+		}
 		if inFlight, _ := m.lanes.Counts(); inFlight == 0 && limits.Budget != nil && limits.Budget.used.Load() != 0 {
 			t.Fatalf("%d bytes of the budget are used, want 0: no event is in flight", limits.Budget.used.Load())
 		}
@@ -96,6 +103,36 @@ func (m *model) step(do func()) {
 	do()
 	if err := auditLanes(m.lanes, slices.Concat(m.calls...), slices.Concat(m.submitted, m.committed)); err != nil {
 		m.Fatal(err)
+	}
+}
+
+// checkReachableRows fails if v leads to a row that is not in flight. Its payload would stay in
+// memory without counting against any limit.
+func (m *model) checkReachableRows(v reflect.Value, seen map[uintptr]bool) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		if v.IsNil() || seen[v.Pointer()] {
+			return
+		}
+		seen[v.Pointer()] = true
+		if v.Type() == reflect.TypeFor[*Row]() {
+			if r := (*Row)(v.UnsafePointer()); m.lanes.inFlight[r.ID] != r {
+				m.Fatalf("event %d is reachable, but no longer in flight", r.ID)
+			}
+		}
+		m.checkReachableRows(v.Elem(), seen)
+	case reflect.Struct:
+		for _, field := range v.Fields() {
+			m.checkReachableRows(field, seen)
+		}
+	case reflect.Slice:
+		v = v.Slice(0, v.Cap())
+		fallthrough
+	case reflect.Array, reflect.Map:
+		for key, element := range v.Seq2() {
+			m.checkReachableRows(key, seen)
+			m.checkReachableRows(element, seen)
+		}
 	}
 }
 

@@ -198,6 +198,6 @@ func TestUrgentLanes(t *testing.T) {
 		b.replayAll(100)
 		b.HurryBlocked()
 		expect.Equal(t, "reloads", b.WaitingReloads(), maxHurried, "a retry competes with them")
-		expect.Equal(t, "the others", len(b.awaiting.listed), maxAwaiting-maxHurried, "they use memory")
+		expect.Equal(t, "the others", len(b.blocked.awaiting.listed), maxAwaiting-maxHurried, "they use memory")
 	})
 }

@@ -63,9 +63,9 @@ func (a *awaiting) pop() Aggregate {
 func (ls *Lanes) HurryBlocked() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	for len(ls.awaiting.order) > 0 && ls.replaysWait() && len(ls.reloads.urgent) < maxHurried {
-		key := ls.awaiting.pop()
-		if from, blocked := ls.blocked[key]; blocked {
+	for len(ls.blocked.awaiting.order) > 0 && ls.replaysWait() && len(ls.reloads.urgent) < maxHurried {
+		key := ls.blocked.awaiting.pop()
+		if from, blocked := ls.blocked.from[key]; blocked {
 			l := ls.laneFor(key)
 			ls.deferEvent(l, from)
 			ls.hurry(l)
