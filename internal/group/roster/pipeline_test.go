@@ -1,14 +1,12 @@
 package roster
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
@@ -97,17 +95,4 @@ func TestFailedPipelineKeepsItsSession(t *testing.T) {
 			t.Errorf("%v: the session then reads %v and %v, want nothing after a rollback", documents, groups, err)
 		}
 	}
-}
-
-func TestCallThatFailsAtOnceEndsThePipeline(t *testing.T) {
-	refused := errors.New("refused")
-	var errOfOther error
-	err := pipelined(t.Context(), nil, []error{nil, refused}, func(q *eventsdb.Queries, err error) error {
-		if err == nil {
-			errOfOther = q.AddGroup(t.Context(), "shop")
-		}
-		return err
-	})
-	expect.Error(t, err, "refused")
-	expect.Error(t, errOfOther, "another statement of the pipeline has failed")
 }

@@ -82,9 +82,11 @@ func isCached(ctx context.Context, sql string) bool {
 func (s statements) queryChanges(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
 	r := ctx.Value(readingKey{}).(*reading)
 	var previous result
-	if n := len(r.current[sql]); n < len(r.previous[sql]) {
+	n := len(r.current[sql])
+	if n < len(r.previous[sql]) {
 		previous = r.previous[sql][n]
 	}
+	r.current[sql] = append(r.current[sql], nil) // Another step of a batch may run the same query.
 
 	response, err := s.DBTX.Query(ctx, framed(sql, len(args)), append(args, previous.digests())...)
 	if err != nil {
@@ -95,7 +97,7 @@ func (s statements) queryChanges(ctx context.Context, sql string, args []any) (p
 		return nil, err
 	}
 	current := previous.apply(changes)
-	r.current[sql] = append(r.current[sql], current)
+	r.current[sql][n] = current
 	return &rows{Rows: response, types: pgtype.NewMap(), unread: current}, nil
 }
 

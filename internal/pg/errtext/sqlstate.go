@@ -16,6 +16,7 @@ const (
 	UniqueViolation              = "23505"
 	CheckViolation               = "23514"
 	ReadOnlyTransaction          = "25006"
+	InFailedTransaction          = "25P02"
 	IdleInTransactionTimeout     = "25P03"
 	TransactionTimeout           = "25P04"
 	InvalidStatementName         = "26000"

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgusable"
 )
@@ -137,7 +138,7 @@ func transact(ctx context.Context, on Beginner, k Kind, do func(pgx.Tx) error) e
 //
 // Statements go through [FreshPlans], so they work in every pgx query mode and behind any
 // pooler; [KeepPlans] makes exceptions. If a pool's session turns out to be read-only, the wrapper
-// calls [Renew].
+// calls [Renew]. On a connection, the steps of [batch.Do] share their round trips.
 func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	if pgusable.IsNil(on) {
 		return NilPool
@@ -145,6 +146,9 @@ func Statements(on eventsdb.DBTX) eventsdb.DBTX {
 	switch on := on.(type) {
 	case *pgx.Conn:
 		return QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+			if batch.InStep(ctx) {
+				return queryBatched(ctx, on, frameFor(on), sql, args)
+			}
 			return queryWithSettings(ctx, on, sql, args)
 		})
 	case *pgxpool.Pool:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -28,16 +29,17 @@ const (
 //
 // The server does not send the objects that equal one in known. The result includes them anyway.
 func Read(ctx context.Context, conn *pgx.Conn, tables []string, known ...Object) (actual []Object, sequence eventsdb.IDSequenceRow, err error) {
+	q := eventsdb.New(pgsession.Statements(conn))
 	// The three statements share one transaction, for which the search path is cleared.
-	clearPath := func(q *eventsdb.Queries) error {
+	clearPath := func(ctx context.Context) error {
 		_, err := q.ClearSearchPath(ctx)
 		return err
 	}
-	readObjects := func(q *eventsdb.Queries) (err error) {
+	readObjects := func(ctx context.Context) (err error) {
 		actual, err = queryObjects(ctx, q, tables, known)
 		return err
 	}
-	readSequence := func(q *eventsdb.Queries) (err error) {
+	readSequence := func(ctx context.Context) (err error) {
 		sequence, err = q.IDSequence(ctx)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
@@ -45,7 +47,7 @@ func Read(ctx context.Context, conn *pgx.Conn, tables []string, known ...Object)
 		return err
 	}
 	for range readTries {
-		err = pgsession.Together(ctx, conn, clearPath, readObjects, readSequence)
+		err = batch.Do(ctx, clearPath, readObjects, readSequence)
 		if errtext.SQLState(err) != internalError {
 			break
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox/audit"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -29,9 +30,15 @@ const notifyQueueThreshold = 0.5
 // Obstacles returns the obstacles for a worker that uses the same role as q. If includeWorkers is
 // true, it also checks row-level security for the roles of the connected workers.
 func Obstacles(ctx context.Context, q *eventsdb.Queries, includeWorkers bool) (list []Obstacle, err error) {
-	tables, err := q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r", "a", "w", "d"}, Workers: includeWorkers})
+	var tables []eventsdb.RowSecurityRow
+	var s eventsdb.ObstaclesRow
+	policies := eventsdb.RowSecurityParams{Commands: []string{"r", "a", "w", "d"}, Workers: includeWorkers}
+	err = batch.Do(ctx,
+		batch.Named("check row-level security", batch.With(&tables, q.RowSecurity, policies)),
+		batch.Named("read the server's settings", batch.Into(&s, q.Obstacles)),
+	)
 	if err != nil {
-		return nil, fmt.Errorf("check row-level security: %w", err)
+		return nil, err
 	}
 	for _, t := range tables {
 		role := pgx.Identifier{t.Role}.Sanitize()
@@ -47,10 +54,6 @@ func Obstacles(ctx context.Context, q *eventsdb.Queries, includeWorkers bool) (l
 		})
 	}
 
-	s, err := q.Obstacles(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("read the server's settings: %w", err)
-	}
 	login := pgx.Identifier{s.Login}.Sanitize()
 	if s.ReadOnly {
 		list = append(list, Obstacle{

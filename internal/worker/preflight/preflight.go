@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
@@ -52,12 +53,9 @@ func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger)
 			err = fmt.Errorf("%w: %w: %s", audit.ErrPrivileges, err, words.GrantsAdvice)
 		}
 	}()
-	version := func(q *eventsdb.Queries) (err error) {
-		f.Version, err = readVersion(ctx, q)
-		return err
-	}
-	restored := func(q *eventsdb.Queries) error { return checkRestored(ctx, q) }
-	if err := pgsession.Together(ctx, conn, version, restored); err != nil {
+	q := eventsdb.New(pgsession.Statements(conn))
+	restored := func(ctx context.Context) error { return checkRestored(ctx, q) }
+	if err := batch.Do(ctx, batch.With(&f.Version, readVersion, q), restored); err != nil {
 		return f, err
 	}
 	if f.Version == schema.Latest {
@@ -69,14 +67,11 @@ func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger)
 	var facts eventsdb.SchemaFactsRow
 	var ids eventsdb.IDSequenceRow
 	var notifyMode string
-	checks := []pgsession.Check{
+	checks := []batch.Step{
 		// Obstacles come first, because row-level security can hide the namespace.
-		func(q *eventsdb.Queries) error { return CheckObstacles(ctx, q, log) },
-		func(q *eventsdb.Queries) (err error) {
-			facts, err = q.SchemaFacts(ctx)
-			return explain("read events.outbox_meta", err)
-		},
-		func(q *eventsdb.Queries) (err error) {
+		func(ctx context.Context) error { return CheckObstacles(ctx, q, log) },
+		batch.Named("read events.outbox_meta", batch.Into(&facts, q.SchemaFacts)),
+		func(ctx context.Context) (err error) {
 			ids, err = IDSequence(ctx, q)
 			if err != nil {
 				return err
@@ -85,27 +80,21 @@ func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger)
 				return fmt.Errorf("sessions cache %d ids at a time, which would reorder events: run ALTER SEQUENCE %s CACHE 1",
 					ids.Cache, ids.Name)
 			}
-			if err := checkGrants(ctx, q, ids.Name, needs); err != nil {
-				return err
-			}
-			return checkMarks(ctx, q, ids.Name)
+			return batch.Do(ctx,
+				func(ctx context.Context) error { return checkGrants(ctx, q, ids.Name, needs) },
+				func(ctx context.Context) error { return checkMarks(ctx, q, ids.Name) },
+			)
 		},
-		func(q *eventsdb.Queries) (err error) {
-			notifyMode, err = q.NotifyMode(ctx)
-			return explain("read the notify mode", err)
-		},
+		batch.Named("read the notify mode", batch.Into(&notifyMode, q.NotifyMode)),
 	}
 	var protection schema.Protection
 	if needs.IfReset == DryBegin { // A real worker finds this out when it takes over.
-		checks = append(checks, func(q *eventsdb.Queries) (err error) {
-			protection, err = schema.ReadProtection(ctx, q)
-			return err
-		})
+		checks = append(checks, batch.With(&protection, schema.ReadProtection, q))
 	}
 	if needs.Program != nil {
-		checks = append(checks, needs.Program)
+		checks = append(checks, func(ctx context.Context) error { return needs.Program(pgsession.StepQueries(ctx, conn)) })
 	}
-	if err := pgsession.Together(ctx, conn, checks...); err != nil {
+	if err := batch.Do(ctx, checks...); err != nil {
 		return f, err
 	}
 	if needs.Audit {
@@ -120,17 +109,9 @@ func Check(ctx context.Context, conn *pgx.Conn, needs Needs, log zerolog.Logger)
 
 	f = Facts{Version: f.Version, Namespace: facts.Namespace, Sequence: ids.Name, Login: facts.Login, Role: facts.Role}
 	if f.Namespace == uuid.Nil {
-		f.Namespace, err = beginNamespace(ctx, eventsdb.New(pgsession.Statements(conn)), needs.IfReset, log)
+		f.Namespace, err = beginNamespace(ctx, q, needs.IfReset, log)
 	}
 	return f, err
-}
-
-// explain prefixes a non-nil err with the step that has failed.
-func explain(step string, err error) error {
-	if err != nil {
-		return fmt.Errorf("%s: %w", step, err)
-	}
-	return nil
 }
 
 func checkRestored(ctx context.Context, q *eventsdb.Queries) error {
@@ -152,22 +133,30 @@ func checkGrants(ctx context.Context, q *eventsdb.Queries, sequence string, need
 // readVersion returns the schema version. It returns an error if the server is too old or a
 // standby, or if the schema is missing or too old.
 func readVersion(ctx context.Context, q *eventsdb.Queries) (int32, error) {
+	var installed schema.Installed
+	err := batch.Do(ctx,
+		func(ctx context.Context) error { return checkServer(ctx, q) },
+		batch.Named("read the schema's version", batch.With(&installed, schema.ReadInstalled, q)),
+	)
+	if err != nil {
+		return 0, err
+	}
+	return installed.Version, CheckVersion(installed)
+}
+
+func checkServer(ctx context.Context, q *eventsdb.Queries) error {
 	state, err := q.SchemaThere(ctx)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("reach the database: %w", err)
+		return fmt.Errorf("reach the database: %w", err)
 	case state.ServerMajor < schema.OldestServer:
-		return 0, schema.CheckServer(state.ServerMajor)
+		return schema.CheckServer(state.ServerMajor)
 	case state.InRecovery:
-		return 0, fmt.Errorf("%w: connect to the primary (with several hosts, add target_session_attrs=read-write)", ErrStandby)
+		return fmt.Errorf("%w: connect to the primary (with several hosts, add target_session_attrs=read-write)", ErrStandby)
 	case !state.Versioned:
-		return 0, fmt.Errorf("%w: %w", ErrNotMigrated, Unmigrated(state))
+		return fmt.Errorf("%w: %w", ErrNotMigrated, Unmigrated(state))
 	}
-	installed, err := schema.ReadInstalled(ctx, q)
-	if err != nil {
-		return 0, fmt.Errorf("read the schema's version: %w", err)
-	}
-	return installed.Version, CheckVersion(installed)
+	return nil
 }
 
 // Unmigrated returns the error that workers and commands report for a database that was never
