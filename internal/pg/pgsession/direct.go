@@ -93,8 +93,12 @@ func Affinity(conn *pgx.Conn) error { return sessionOf(conn.PgConn()).affinityEr
 // examineSession determines whether conn keeps its server session. That is certain if the backend's
 // process id equals the one announced at startup. Neon and all poolers announce their own, to route
 // cancel requests, so they need a further test with a second connection.
-func examineSession(ctx context.Context, conn *pgconn.PgConn, second *pgconn.Config) (s session, err error) {
-	s.pid, err = firstPID(ctx, conn)
+//
+// Without a proxy, the same round trip runs settings, a statement that ends with a WHERE clause.
+func examineSession(ctx context.Context, conn *pgconn.PgConn, second *pgconn.Config, settings string) (s session, err error) {
+	direct := fmt.Sprintf("pg_catalog.pg_backend_pid() = %d", conn.PID())
+	s.pid, err = firstPID(ctx, conn,
+		"SELECT pg_catalog.set_config('statement_timeout', '0', false) WHERE "+direct, settings+" AND "+direct)
 	if err != nil {
 		return s, err
 	}
@@ -110,21 +114,26 @@ func examineSession(ctx context.Context, conn *pgconn.PgConn, second *pgconn.Con
 }
 
 // firstPID is [backendPID] for a new connection, whose hook may have asked already.
-func firstPID(ctx context.Context, conn *pgconn.PgConn) (int32, error) {
+func firstPID(ctx context.Context, conn *pgconn.PgConn, before ...string) (int32, error) {
 	if pid := sessionOf(conn).pid; pid != 0 {
 		return pid, nil
 	}
-	return backendPID(ctx, conn)
+	return backendPID(ctx, conn, before...)
 }
 
-// backendPID queries the backend's process id, in one transaction and one round trip.
-func backendPID(ctx context.Context, conn *pgconn.PgConn) (int32, error) {
-	timeout.Progress(ctx)
-	result := conn.ExecParams(ctx, eventsdb.BackendPID, nil, nil, nil, nil).Read()
-	if result.Err != nil {
-		return 0, explainNoPID(ctx, result.Err)
+// backendPID queries the backend's process id after the statements in before, all in one
+// transaction and one round trip.
+func backendPID(ctx context.Context, conn *pgconn.PgConn, before ...string) (int32, error) {
+	var statements pgconn.Batch
+	for _, sql := range append(before, eventsdb.BackendPID) {
+		statements.ExecParams(sql, nil, nil, nil, nil)
 	}
-	pid, err := strconv.ParseInt(string(result.Rows[0][0]), 10, 32)
+	timeout.Progress(ctx)
+	results, err := conn.ExecBatch(ctx, &statements).ReadAll()
+	if err != nil {
+		return 0, explainNoPID(ctx, err)
+	}
+	pid, err := strconv.ParseInt(string(results[len(before)].Rows[0][0]), 10, 32)
 	return int32(pid), err
 }
 

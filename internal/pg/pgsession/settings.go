@@ -105,9 +105,13 @@ func installSettings(cfg *pgx.ConnConfig, second *pgconn.Config, optional ...set
 			// An earlier instance of this hook has already applied the required settings.
 			return explainSetup(applySettings(ctx, conn, optional))
 		}
-		s, err := examineSession(ctx, conn, second)
-		if err == nil && s.affinityErr == nil {
+		s, err := examineSession(ctx, conn, second, settings)
+		switch {
+		case err != nil, s.affinityErr != nil:
+		case s.proxied:
 			err = applySettings(ctx, conn, optional, "SET statement_timeout = 0", settings)
+		default:
+			err = applySettings(ctx, conn, optional)
 		}
 		if err != nil {
 			return explainSetup(err)
