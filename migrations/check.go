@@ -9,8 +9,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
+	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/pg/pgusable"
 	"github.com/outbox/outbox/internal/pg/schema"
 )
@@ -62,13 +64,13 @@ func examineRecord(ctx context.Context, db *sql.DB) (int, []schema.Difference, e
 
 // findDifferences checks first the schema's objects, and then the consistency of the rows.
 func findDifferences(ctx context.Context, conn *pgx.Conn) ([]schema.Difference, error) {
+	db := pgsession.Statements(conn)
+	var differences, ids, progress []schema.Difference
 	// Without their indexes, a check of the rows could delay the restore for long.
-	if err := schema.CheckRestored(ctx, eventsdb.New(conn)); err != nil {
-		return nil, err
-	}
-	differences, err := schema.Differences(ctx, conn)
+	checkRestored := func(ctx context.Context) error { return schema.CheckRestored(ctx, eventsdb.New(db)) }
+	err := batch.Do(ctx, checkRestored, batch.With(&differences, schema.Differences, conn))
 	if err != nil {
-		return differences, err
+		return nil, err
 	}
 	isTableOrColumn := func(d schema.Difference) bool {
 		return d.Want.Kind == schema.KindTable || d.Want.Kind == schema.KindColumn
@@ -77,11 +79,7 @@ func findDifferences(ctx context.Context, conn *pgx.Conn) ([]schema.Difference, 
 		return differences, nil // The rows can be checked only after these are repaired.
 	}
 
-	ids, err := checkIDs(ctx, conn)
-	if err != nil {
-		return nil, err
-	}
-	progress, err := checkProgress(ctx, eventsdb.New(conn))
+	err = batch.Do(ctx, batch.With(&ids, checkIDs, db), batch.With(&progress, checkProgress, eventsdb.New(db)))
 	// The subscribers' progress is repaired last, because repairing objects can restore events.
 	return slices.Concat(ids, differences, progress), err
 }
@@ -90,13 +88,10 @@ func findDifferences(ctx context.Context, conn *pgx.Conn) ([]schema.Difference, 
 // if the role may not read that state.
 func checkProgress(ctx context.Context, q *eventsdb.Queries) (differences []schema.Difference, err error) {
 	var faults eventsdb.RowFaultsRow
+	var rewound bool
 	mayRead, err := q.MayLookAtRows(ctx)
 	if mayRead {
-		faults, err = q.RowFaults(ctx)
-	}
-	var rewound bool
-	if mayRead && err == nil {
-		rewound, err = hasMarksAboveSequence(ctx, q)
+		err = batch.Do(ctx, batch.Into(&faults, q.RowFaults), batch.With(&rewound, hasMarksAboveSequence, q))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("check the rows of subscribers: %w", err)
@@ -132,9 +127,9 @@ const (
 
 // checkIDs detects a missing namespace for the public ids, and a sequence that is behind the
 // existing events and would reuse their ids.
-func checkIDs(ctx context.Context, conn *pgx.Conn) (differences []schema.Difference, err error) {
+func checkIDs(ctx context.Context, db eventsdb.DBTX) (differences []schema.Difference, err error) {
 	var hasNamespace bool
-	if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM events.outbox_meta)").Scan(&hasNamespace); err != nil {
+	if err := db.QueryRow(ctx, "SELECT EXISTS (SELECT FROM events.outbox_meta)").Scan(&hasNamespace); err != nil {
 		return nil, fmt.Errorf("read the namespace: %w", err)
 	}
 	if !hasNamespace {
@@ -144,7 +139,7 @@ func checkIDs(ctx context.Context, conn *pgx.Conn) (differences []schema.Differe
 		})
 	}
 
-	sequence, err := eventsdb.New(conn).IDSequence(ctx)
+	sequence, err := eventsdb.New(db).IDSequence(ctx)
 	if errors.Is(err, pgx.ErrNoRows) || err == nil && !(sequence.Drawn && sequence.Readable) {
 		return differences, nil
 	}
@@ -154,10 +149,12 @@ func checkIDs(ctx context.Context, conn *pgx.Conn) (differences []schema.Differe
 
 	// Read the table first. Otherwise a concurrent insert would make the sequence seem behind.
 	var highest, last int64
-	err = conn.QueryRow(ctx, highestID).Scan(&highest)
-	if err == nil {
-		err = conn.QueryRow(ctx, "SELECT "+lastValue+" FROM "+sequence.Name).Scan(&last)
-	}
+	err = batch.Do(ctx,
+		func(ctx context.Context) error { return db.QueryRow(ctx, highestID).Scan(&highest) },
+		func(ctx context.Context) error {
+			return db.QueryRow(ctx, "SELECT "+lastValue+" FROM "+sequence.Name).Scan(&last)
+		},
+	)
 	if err != nil {
 		return nil, fmt.Errorf("compare the sequence with the events: %w", err)
 	}

@@ -20,7 +20,7 @@ var incompleteRecord = schema.Difference{
 // goose's initial row for version 0.
 func isRecordComplete(ctx context.Context, db *sql.DB, version int) (bool, error) {
 	var recorded int
-	if err := db.QueryRowContext(ctx, "SELECT count(DISTINCT version_id) FROM "+versionTable+" WHERE is_applied").Scan(&recorded); err != nil {
+	if err := db.QueryRowContext(ctx, "SELECT count(DISTINCT version_id) FROM "+versionTable+" WHERE is_applied", undescribed).Scan(&recorded); err != nil {
 		return false, withAdvice(fmt.Errorf("read %s: %w", versionTable, err))
 	}
 	return recorded > version, nil

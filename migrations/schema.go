@@ -20,7 +20,7 @@ import (
 func readVersion(ctx context.Context, db *sql.DB) (version int, foreign bool, err error) {
 	var hasFunction, hasMeta, hasRecord bool
 	err = db.QueryRowContext(ctx, `SELECT to_regprocedure('events.outbox_schema_version()') IS NOT NULL, to_regclass('events.outbox_meta') IS NOT NULL,
-		to_regclass($1) IS NOT NULL`, versionTable).Scan(&hasFunction, &hasMeta, &hasRecord)
+		to_regclass($1) IS NOT NULL`, undescribed, versionTable).Scan(&hasFunction, &hasMeta, &hasRecord)
 	switch {
 	case err != nil:
 		return 0, false, withAdvice(fmt.Errorf("inspect the schema: %w", err))
@@ -31,7 +31,7 @@ func readVersion(ctx context.Context, db *sql.DB) (version int, foreign bool, er
 	}
 
 	if hasFunction {
-		if err := db.QueryRowContext(ctx, "SELECT events.outbox_schema_version()").Scan(&version); err != nil {
+		if err := db.QueryRowContext(ctx, "SELECT events.outbox_schema_version()", undescribed).Scan(&version); err != nil {
 			return 0, false, withAdvice(fmt.Errorf("read the schema version: %w", err))
 		}
 	}
@@ -39,7 +39,7 @@ func readVersion(ctx context.Context, db *sql.DB) (version int, foreign bool, er
 		return version, true, nil
 	}
 	var recorded int
-	if err := db.QueryRowContext(ctx, "SELECT COALESCE(max(version_id), 0) FROM "+versionTable+" WHERE is_applied").Scan(&recorded); err != nil {
+	if err := db.QueryRowContext(ctx, "SELECT COALESCE(max(version_id), 0) FROM "+versionTable+" WHERE is_applied", undescribed).Scan(&recorded); err != nil {
 		return version, false, withAdvice(fmt.Errorf("read %s: %w", versionTable, err))
 	}
 	return max(version, recorded), false, nil

@@ -81,6 +81,9 @@ func withoutPreparedStatements(config *pgx.ConnConfig) *pgx.ConnConfig {
 	return config
 }
 
+// undescribed saves the round trip in which pgx asks for the types of a statement.
+const undescribed = pgx.QueryExecModeExec
+
 // workConfig returns the configuration for connections that read or change the schema. It works
 // both directly and through a pooler.
 func workConfig(config *pgx.ConnConfig) *pgx.ConnConfig {

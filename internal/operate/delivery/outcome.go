@@ -13,6 +13,7 @@ import (
 	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -159,22 +160,21 @@ func standbysAwaiting(ctx context.Context, r *states.Roster, id int64) (subscrib
 	for _, m := range r.Members {
 		groups[m.GroupName] = true
 	}
-	for group := range groups {
+	err = batch.Each(ctx, slices.Collect(maps.Keys(groups)), func(ctx context.Context, group string) error {
 		bySubscriber, err := periods.Read(ctx, r.Queries, group)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		for _, period := range slices.Concat(slices.Collect(maps.Values(bySubscriber))...) {
+		list := slices.Concat(slices.Collect(maps.Values(bySubscriber))...)
+		return batch.Each(ctx, list, func(ctx context.Context, period periods.Period) error {
 			skipped, err := period.Skipped(ctx, r.Queries, id)
-			if err != nil {
-				return nil, err
-			}
 			if skipped {
 				subscribers = append(subscribers, period.Subscriber)
 			}
-		}
-	}
-	return subscribers, nil
+			return err
+		})
+	})
+	return subscribers, err
 }
 
 // withStandbys changes "not subscribed" to "outstanding" for the subscribers in awaiting. It also

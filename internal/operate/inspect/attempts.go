@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/schema"
 )
@@ -21,11 +22,12 @@ func countAttempts(ctx context.Context, q *eventsdb.Queries, events []states.Eve
 		return nil
 	}
 
-	schedules, err := ReadRetrySchedules(ctx, q)
-	if err != nil {
-		return err
-	}
-	rows, err := q.CountAttempts(ctx, failed)
+	var schedules map[string]RetrySchedule
+	var rows []eventsdb.CountAttemptsRow
+	err := batch.Do(ctx,
+		batch.With(&schedules, ReadRetrySchedules, q),
+		batch.With(&rows, q.CountAttempts, failed),
+	)
 	if err != nil {
 		return err
 	}

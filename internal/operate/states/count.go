@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -139,11 +140,10 @@ func (c *Counts) Backlog() Number { return Number{c.Undelivered, c.Capped} }
 // shows whether the limit was exceeded.
 func (r *Roster) CountEvents(ctx context.Context, now time.Time, limit int64, purpose Purpose) (*Counter, error) {
 	c := r.newCounter(now, limit, purpose)
-	steps := []func(context.Context) error{
-		c.selectOldestUnpublished, c.selectUnmarked, c.countOwed, c.countFailedRows, c.sumUp,
-		c.findFreeAttempts,
+	if err := batch.Do(ctx, c.selectEvents, c.countOwed); err != nil {
+		return nil, err
 	}
-	for _, step := range steps {
+	for _, step := range []batch.Step{c.countFailedRows, c.sumUp, c.findFreeAttempts} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}

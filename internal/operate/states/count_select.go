@@ -6,6 +6,7 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/operate/pgvalue"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -29,22 +30,15 @@ type scanProgress struct {
 	reached           int64     // the last id that was scanned
 }
 
-// selectUnmarked selects the events that subscribers have not marked yet.
-func (c *Counter) selectUnmarked(ctx context.Context) error {
-	scans, err := c.planMarkScans(ctx, c.Members)
+// selectEvents selects the oldest unpublished events, and those that subscribers have not marked.
+func (c *Counter) selectEvents(ctx context.Context) error {
+	var scans []markScan
+	err := batch.Do(ctx, c.selectOldestUnpublished, batch.With(&scans, c.planMarkScans, c.Members))
 	if err != nil {
 		return err
 	}
-	for _, scan := range scans {
-		alreadySelected := c.skipsDeadRows(scan) && !c.Unstamped.Capped
-		if alreadySelected {
-			continue
-		}
-		if err := c.selectScan(ctx, scan); err != nil {
-			return err
-		}
-	}
-	return nil
+	alreadySelected := func(scan markScan) bool { return c.skipsDeadRows(scan) && !c.Unstamped.Capped }
+	return batch.Each(ctx, slices.DeleteFunc(scans, alreadySelected), c.selectScan)
 }
 
 // selectScan selects the events of one scan. A subscriber drops out of the scan when it exceeds the
@@ -62,30 +56,30 @@ func (c *Counter) selectScan(ctx context.Context, scan markScan) error {
 		for _, name := range scan.subscribers {
 			room = min(room, c.limit+1-progress[name].unmarked)
 		}
-		var batch []Span
+		var window []Span
 		var err error
 		rest, err = c.walkUnmarked(ctx, scan, rest, room, func(spans []Span, limit int64) (eventsdb.CountRowsRow, error) {
 			found, err := c.countRows(ctx, scan.state, spans, limit)
-			batch = append(batch, spansUpTo(found, spans)...)
+			window = append(window, spansUpTo(found, spans)...)
 			scanned += found.Looked
 			return found, err
 		})
-		if err != nil || len(batch) == 0 {
+		if err != nil || len(window) == 0 {
 			return err
 		}
 
 		switch {
 		case c.skipsDeadRows(scan):
-			c.selection.live = append(c.selection.live, batch...)
+			c.selection.live = append(c.selection.live, window...)
 		case scan.state == Unpublished:
-			c.selection.unpublished = append(c.selection.unpublished, batch...)
+			c.selection.unpublished = append(c.selection.unpublished, window...)
 		default:
-			c.selection.all = append(c.selection.all, batch...)
+			c.selection.all = append(c.selection.all, window...)
 		}
 		if scanned <= c.limit {
 			return nil
 		}
-		scan.subscribers, err = c.withinLimit(ctx, scan, batch, progress)
+		scan.subscribers, err = c.withinLimit(ctx, scan, window, progress)
 		if err != nil {
 			return err
 		}
@@ -99,14 +93,14 @@ func (c *Counter) skipsDeadRows(scan markScan) bool {
 	return scan.state == Unpublished && !slices.ContainsFunc(scan.subscribers, ignoresEventRow)
 }
 
-// withinLimit adds a batch to the progress of the scan's subscribers, and returns those that have
+// withinLimit adds a window to the progress of the scan's subscribers, and returns those that have
 // not exceeded the limit.
 func (c *Counter) withinLimit(
-	ctx context.Context, scan markScan, batch []Span, progress map[string]*scanProgress,
+	ctx context.Context, scan markScan, window []Span, progress map[string]*scanProgress,
 ) (remaining []string, err error) {
 	params := eventsdb.CountUnmarkedParams{
 		Subscribers: scan.subscribers,
-		Ids:         multirange(batch),
+		Ids:         multirange(window),
 		Unpublished: scan.state == Unpublished,
 		SkipDead:    c.skipsDeadRows(scan),
 	}
@@ -118,7 +112,7 @@ func (c *Counter) withinLimit(
 		p := progress[scan.subscribers[row.Member-1]]
 		p.scanned += row.Scanned
 		p.unmarked += row.Unmarked
-		p.reached = batch[len(batch)-1].last
+		p.reached = window[len(window)-1].last
 		if p.first.At.IsZero() {
 			p.first = EventTime{row.FirstID, pgvalue.FiniteOrZero(row.FirstAt)}
 		}

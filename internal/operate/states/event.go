@@ -27,6 +27,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/idrange"
 	"github.com/outbox/outbox/internal/operate/aggregate"
 	"github.com/outbox/outbox/internal/operate/pgvalue"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -175,12 +176,8 @@ const readBatchSize = 2000
 // ForEachState calls visit with the state of each given event, in ascending id order. It skips ids
 // that do not exist.
 func (r *Roster) ForEachState(ctx context.Context, ids []int64, withPayloads bool, visit func(*Derived)) error {
-	for batch := range slices.Chunk(SortedUnique(ids), readBatchSize) {
-		rows, err := r.Queries.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: batch, Payloads: withPayloads})
-		if err != nil {
-			return err
-		}
-		inputs, err := r.readStateInputs(ctx, batch, rows)
+	for chunk := range slices.Chunk(SortedUnique(ids), readBatchSize) {
+		rows, inputs, err := r.readStateInputs(ctx, chunk, withPayloads)
 		if err != nil {
 			return err
 		}
@@ -191,50 +188,65 @@ func (r *Roster) ForEachState(ctx context.Context, ids []int64, withPayloads boo
 	return nil
 }
 
-// readStateInputs loads everything that [Roster.deriveState] needs for a batch of events.
-func (r *Roster) readStateInputs(ctx context.Context, ids []int64, rows []eventsdb.EventsByIDRow) (*stateInputs, error) {
+// readStateInputs loads events, and everything that [Roster.deriveState] needs for them.
+func (r *Roster) readStateInputs(ctx context.Context, ids []int64, withPayloads bool) (rows []eventsdb.EventsByIDRow, _ *stateInputs, _ error) {
 	inputs := newStateInputs()
-	if err := r.readBlockers(ctx, rows, inputs); err != nil {
-		return nil, err
+	readEvents := func(ctx context.Context) (err error) {
+		rows, err = r.Queries.EventsByID(ctx, eventsdb.EventsByIDParams{Ids: ids, Payloads: withPayloads})
+		if err != nil {
+			return err
+		}
+		return batch.Do(ctx,
+			func(ctx context.Context) error { return r.readWanted(ctx, rows, inputs) },
+			func(ctx context.Context) error { return r.readBlockers(ctx, rows, inputs) },
+			func(ctx context.Context) error { return r.readMarks(ctx, ids, inputs) },
+		)
 	}
+	readOwed := func(ctx context.Context) error {
+		owed, err := r.Queries.OwedOf(ctx, eventsdb.OwedOfParams{Ids: ids, Subscribers: namesOf(r.Members)})
+		for _, w := range owed {
+			inputs.owed[Part{w.OutboxID, w.Subscriber}] = w
+		}
+		return err
+	}
+	readStops := func(ctx context.Context) error {
+		stopped, err := stops.ReadWithOperators(ctx, r.Queries, ids)
+		inputs.stops = stopped.Events
+		return err
+	}
+	if err := batch.Do(ctx, readEvents, readOwed, readStops); err != nil {
+		return nil, nil, err
+	}
+	return rows, inputs, r.readMarks(ctx, slices.Collect(maps.Values(inputs.firstInRetry)), inputs)
+}
 
-	owed, err := r.Queries.OwedOf(ctx, eventsdb.OwedOfParams{Ids: ids, Subscribers: namesOf(r.Members)})
-	if err != nil {
-		return nil, err
-	}
-	for _, w := range owed {
-		inputs.owed[Part{w.OutboxID, w.Subscriber}] = w
-	}
-
-	stopped, err := stops.ReadWithOperators(ctx, r.Queries, ids)
-	if err != nil {
-		return nil, err
-	}
-	inputs.stops = stopped.Events
-
+// readWanted loads which subscribers want the types of rows.
+func (r *Roster) readWanted(ctx context.Context, rows []eventsdb.EventsByIDRow, inputs *stateInputs) error {
 	types := make(map[string]bool)
-	blocks := make(map[int64]bool)
 	for i := range rows {
 		types[rows[i].EventType] = true
-		blocks[rows[i].ID>>idrange.BlockBits] = true
 	}
-	for _, id := range inputs.firstInRetry {
-		blocks[id>>idrange.BlockBits] = true
-	}
-
 	wanted, err := r.Queries.SubscribersOfTypes(ctx, slices.Sorted(maps.Keys(types)))
-	if err != nil {
-		return nil, err
-	}
 	for _, w := range wanted {
 		inputs.wanted[bySubscriber[string]{w.Name, w.EventType}] = true
 	}
+	return err
+}
 
-	marks, err := r.Queries.MarksInBlocks(ctx, slices.Sorted(maps.Keys(blocks)))
+// readMarks loads the subscribers' bits for the given events.
+func (r *Roster) readMarks(ctx context.Context, ids []int64, inputs *stateInputs) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	var blocks []int64
+	for _, id := range ids {
+		blocks = append(blocks, id>>idrange.BlockBits)
+	}
+	marks, err := r.Queries.MarksInBlocks(ctx, SortedUnique(blocks))
 	for _, m := range marks {
 		inputs.marks[bySubscriber[int64]{m.Name, m.Block}] = m.Bits.Bytes
 	}
-	return inputs, err
+	return err
 }
 
 // readBlockers loads the earliest owed row and the earliest retrying event of each aggregate in

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/outbox/outbox/internal/group/stops"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -146,18 +147,26 @@ func (m *Merger) isSlowest(remaining Span) bool {
 // Next advances the slowest sources by up to limit events each. It returns the ids that all sources
 // have now passed, unsorted and possibly with duplicates.
 func (m *Merger) Next(ctx context.Context, limit int64) (ids []int64, err error) {
-	slowest := noIDs
+	var steps []batch.Step
 	for i, find := range m.sources {
 		if s := m.remaining[i]; m.isSlowest(s) {
 			step := min(limit, m.budgets[i])
 			m.budgets[i] -= step
-			ids, m.remaining[i], err = find(ctx, s, step)
-			if err != nil {
-				return nil, err
-			}
-			m.buffered = append(m.buffered, ids...)
+			steps = append(steps, func(ctx context.Context) error {
+				found, rest, err := find(ctx, s, step)
+				m.buffered = append(m.buffered, found...)
+				m.remaining[i] = rest
+				return err
+			})
 		}
-		if s := m.remaining[i]; !s.empty() && (slowest.empty() || s.startsBefore(slowest)) {
+	}
+	if err := batch.Do(ctx, steps...); err != nil {
+		return nil, err
+	}
+
+	slowest := noIDs
+	for _, s := range m.remaining {
+		if !s.empty() && (slowest.empty() || s.startsBefore(slowest)) {
 			slowest = s
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/internal/operate/transaction"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -57,10 +58,8 @@ func WithRoster(ctx context.Context, db transaction.DB, fn func(*Roster) error) 
 // ReadRoster loads the subscribers. It also tunes the planner for index lookups, for the rest of
 // q's transaction.
 func ReadRoster(ctx context.Context, q *eventsdb.Queries) (*Roster, error) {
-	if err := q.TuneLookups(ctx); err != nil {
-		return nil, err
-	}
-	rows, err := q.KnownSubscribers(ctx, int64(pgnames.SubscriberLock))
+	var rows []eventsdb.KnownSubscribersRow
+	err := batch.Do(ctx, q.TuneLookups, batch.With(&rows, q.KnownSubscribers, int64(pgnames.SubscriberLock)))
 	if err != nil {
 		return nil, fmt.Errorf("read the subscribers: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
@@ -40,10 +41,18 @@ type EventType struct {
 func Catalogue(ctx context.Context, db transaction.DB) (types []EventType, rates *Rates, err error) {
 	defer errtext.Wrap(&err, "read the catalogue")
 	err = transaction.Snapshot(ctx, db, func(q *eventsdb.Queries) error {
-		if _, err := q.TuneTransaction(ctx); err != nil {
+		var server eventsdb.ServerStateRow
+		var rows []eventsdb.CatalogueTypesRow
+		var unpublished []eventsdb.UnpublishedTypesRow
+		tune := func(ctx context.Context) error {
+			_, err := q.TuneTransaction(ctx)
 			return err
 		}
-		server, err := q.ServerState(ctx)
+		err := batch.Do(ctx, tune,
+			batch.Into(&server, q.ServerState),
+			batch.Into(&rows, q.CatalogueTypes),
+			batch.With(&unpublished, q.UnpublishedTypes, ProblemsAtMost),
+		)
 		if err != nil {
 			return err
 		}
@@ -52,11 +61,6 @@ func Catalogue(ctx context.Context, db transaction.DB) (types []EventType, rates
 			return err
 		}
 
-		rows, err := q.CatalogueTypes(ctx)
-		if err != nil {
-			return err
-		}
-		unpublished, err := q.UnpublishedTypes(ctx, ProblemsAtMost)
 		unpublishedByType := make(map[string]int64)
 		for _, r := range unpublished {
 			unpublishedByType[r.EventType] = r.Events
@@ -78,7 +82,7 @@ func Catalogue(ctx context.Context, db transaction.DB) (types []EventType, rates
 			}
 			types = append(types, t)
 		}
-		return err
+		return nil
 	})
 	return types, rates, err
 }
@@ -109,16 +113,19 @@ const catalogueLimit = 1000
 func UnseenTypes(ctx context.Context, db transaction.DB) (unseen []UnseenType, err error) {
 	defer errtext.Wrap(&err, "look for unseen event types")
 	err = states.WithRoster(ctx, db, func(r *states.Roster) error {
-		seen, err := r.Queries.CatalogueTypes(ctx)
+		var seen []eventsdb.CatalogueTypesRow
+		members := r.MembersWhere(func(m *states.Member) bool { return m.Registered && !m.Missing })
+		subscribed := make([][]string, len(members))
+		steps := []batch.Step{batch.Into(&seen, r.Queries.CatalogueTypes)}
+		for i, m := range members {
+			steps = append(steps, batch.With(&subscribed[i], r.Queries.SubscribedTypes, m.Name))
+		}
+		err := batch.Do(ctx, steps...)
 		if err != nil || len(seen) >= catalogueLimit {
 			return err
 		}
-		for _, m := range r.MembersWhere(func(m *states.Member) bool { return m.Registered && !m.Missing }) {
-			types, err := r.Queries.SubscribedTypes(ctx, m.Name)
-			if err != nil {
-				return err
-			}
-			for _, name := range types {
+		for i, m := range members {
+			for _, name := range subscribed[i] {
 				pattern := typepattern.New(name)
 				matches := func(t eventsdb.CatalogueTypesRow) bool { return pattern.Matches(t.EventType) }
 				if name != "*" && !slices.ContainsFunc(seen, matches) {

@@ -2,7 +2,6 @@ package status
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/outbox/outbox/internal/group/presence"
@@ -72,27 +71,12 @@ func (f *facts) findIncidents(ctx context.Context, q *eventsdb.Queries) ([]*inci
 	return incident.Find(ctx, q, workers)
 }
 
-// readFacts loads the facts that counting the backlog does not provide.
-func readFacts(ctx context.Context, q *eventsdb.Queries, f *facts) (err error) {
+// readNewestDead sets NewestDead, once the events are counted.
+func (f *facts) readNewestDead(ctx context.Context) (err error) {
 	if f.Total.Dead > 0 {
-		f.NewestDead, err = q.DeadEvents(ctx, ProblemsAtMost+1)
-		if err != nil {
-			return fmt.Errorf("read the dead letters: %w", err)
-		}
+		f.NewestDead, err = f.Queries.DeadEvents(ctx, ProblemsAtMost+1)
 	}
-	f.Replayed, err = f.Replaying(ctx)
-	if err != nil {
-		return fmt.Errorf("find the running replays: %w", err)
-	}
-	f.IDs, err = q.EventIDRange(ctx)
-	if err != nil {
-		return fmt.Errorf("read the range of event ids: %w", err)
-	}
-	f.RowSecurity, err = q.RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true})
-	if err != nil {
-		return fmt.Errorf("check row-level security: %w", err)
-	}
-	return nil
+	return err
 }
 
 // readProtection returns the zero value if the role may not read the declaration, and on a standby,

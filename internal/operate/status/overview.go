@@ -8,6 +8,7 @@ import (
 
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/schema"
@@ -106,7 +107,7 @@ const (
 func Look(ctx context.Context, db transaction.DB) (_ *Overview, err error) {
 	defer errtext.Wrap(&err, "read the outbox's status")
 	var f *facts
-	err = transaction.ReadUnlessLocked(ctx, db, func(q *eventsdb.Queries) error {
+	err = transaction.ReadUnlessLocked(ctx, db, func(ctx context.Context, q *eventsdb.Queries) error {
 		f = newFacts()
 		return readOverview(ctx, q, f)
 	})
@@ -127,77 +128,84 @@ func Look(ctx context.Context, db transaction.DB) (_ *Overview, err error) {
 // readOverview fills in f and its overview. It leaves the verdict and the problems to
 // [facts.diagnose].
 func readOverview(ctx context.Context, q *eventsdb.Queries, f *facts) error {
-	r, err := states.ReadRoster(ctx, q)
-	if err != nil {
-		return err
-	}
-	server, err := q.ServerState(ctx)
-	if err != nil {
-		return err
-	}
 	o := f.Overview
+	var r *states.Roster
+	var server eventsdb.ServerStateRow
+	var database eventsdb.SchemaThereRow
+	var version int32
+	err := batch.Do(ctx,
+		batch.With(&r, states.ReadRoster, q),
+		batch.Into(&server, q.ServerState),
+		batch.Into(&database, q.SchemaThere),
+		batch.Into(&version, q.SchemaVersion),
+	)
+	if err != nil {
+		return err
+	}
 	o.At = server.Now.Time.UTC()
-	o.SchemaNeeded = schema.Latest
-
-	database, err := q.SchemaThere(ctx)
-	if err != nil {
-		return err
-	}
-	version, err := q.SchemaVersion(ctx)
-	if err != nil {
-		return err
-	}
 	o.Database = database.Database
 	o.Standby = database.InRecovery
 	o.SchemaVersion = int(version)
-	f.Protection, err = o.readProtection(ctx, q)
-	if err != nil {
-		return err
-	}
+	o.SchemaNeeded = schema.Latest
 
-	o.Notify, err = q.NotifyMode(ctx)
-	if err != nil {
-		return fmt.Errorf("read the notification mode: %w", err)
-	}
-	if o.Notify == "off" {
-		settings, err := q.SchemaFacts(ctx)
-		if err != nil {
-			return fmt.Errorf("read the server's settings: %w", err)
-		}
-		f.TwoPhase = settings.MaxPreparedTransactions > 0
-	}
-
-	o.Groups, o.Workers, err = ReadGroups(ctx, r, o.At)
+	var types []eventsdb.OutboxType
+	var partitions map[int64]int32
+	err = batch.Do(ctx,
+		batch.With(&f.Protection, o.readProtection, q),
+		batch.With(&f.TwoPhase, o.readNotifyMode, q),
+		func(ctx context.Context) (err error) {
+			o.Groups, o.Workers, err = ReadGroups(ctx, r, o.At)
+			if err != nil {
+				return err
+			}
+			return o.addAwaited(ctx, q)
+		},
+		batch.With(&f.Successors, readSuccessors, q),
+		func(ctx context.Context) (err error) {
+			o.Rates, err = readRates(ctx, q, o.At)
+			return err
+		},
+		func(ctx context.Context) (err error) {
+			o.Scheduled, err = CountScheduled(ctx, q, o.At)
+			return err
+		},
+		func(ctx context.Context) (err error) {
+			f.Counter, err = r.CountEvents(ctx, o.At, ProblemsAtMost, states.ForStatus)
+			if err != nil {
+				return fmt.Errorf("count events: %w", err)
+			}
+			return batch.Do(ctx,
+				batch.Named("read the dead letters", f.readNewestDead),
+				batch.Named("find the partitions of late events", batch.With(&partitions, o.partitionsOfLateEvents, f)),
+			)
+		},
+		batch.Named("find the running replays", batch.Into(&f.Replayed, r.Replaying)),
+		batch.Named("read the range of event ids", batch.Into(&f.IDs, q.EventIDRange)),
+		batch.Named("check row-level security",
+			batch.With(&f.RowSecurity, q.RowSecurity, eventsdb.RowSecurityParams{Commands: []string{"r"}, Workers: true})),
+		batch.Named("read the event types", batch.Into(&types, q.EventTypes)),
+	)
 	if err != nil {
 		return err
-	}
-	f.Successors, err = readSuccessors(ctx, q)
-	if err != nil {
-		return err
-	}
-	if err := o.addAwaited(ctx, q); err != nil {
-		return err
-	}
-
-	o.Rates, err = readRates(ctx, q, o.At)
-	if err != nil {
-		return err
-	}
-	o.Scheduled, err = CountScheduled(ctx, q, o.At)
-	if err != nil {
-		return err
-	}
-
-	f.Counter, err = r.CountEvents(ctx, o.At, ProblemsAtMost, states.ForStatus)
-	if err != nil {
-		return fmt.Errorf("count events: %w", err)
 	}
 	f.recordFailures(f.Failures...)
-	if err := readFacts(ctx, q, f); err != nil {
-		return err
-	}
 	o.setCounts(f)
-	return o.addSubscribers(ctx, f)
+	o.addSubscribers(f, types, partitions)
+	return nil
+}
+
+// readNotifyMode sets Notify, and returns the value of [facts].TwoPhase.
+func (o *Overview) readNotifyMode(ctx context.Context, q *eventsdb.Queries) (twoPhase bool, err error) {
+	o.Notify, err = q.NotifyMode(ctx)
+	if err != nil {
+		return false, fmt.Errorf("read the notification mode: %w", err)
+	}
+	if o.Notify != "off" {
+		return false, nil
+	}
+	defer errtext.Wrap(&err, "read the server's settings")
+	settings, err := q.SchemaFacts(ctx)
+	return settings.MaxPreparedTransactions > 0, err
 }
 
 // setCounts copies the event counts from f to the overview and its groups.

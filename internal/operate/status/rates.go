@@ -3,7 +3,6 @@ package status
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/internal/group/history"
 	"github.com/outbox/outbox/internal/operate/inspect"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -60,9 +60,14 @@ type Rates struct {
 // readRates merges the statistics that all workers have written to events.outbox_minute.
 func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates, error) {
 	since := now.Truncate(time.Minute).Add(-(RateMinutes - 1) * time.Minute)
-	rows, err := q.Minutes(ctx, pgtype.Timestamptz{Time: since, Valid: true})
+	var rows []eventsdb.OutboxMinute
+	var schedules map[string]inspect.RetrySchedule
+	err := batch.Do(ctx,
+		batch.Named("read the rates", batch.With(&rows, q.Minutes, pgtype.Timestamptz{Time: since, Valid: true})),
+		batch.With(&schedules, inspect.ReadRetrySchedules, q),
+	)
 	if err != nil {
-		return nil, fmt.Errorf("read the rates: %w", err)
+		return nil, err
 	}
 
 	var minutes [RateMinutes]history.Minute
@@ -71,6 +76,7 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		Subscribers:  make(map[string]*Calls),
 		Types:        make(map[string]*Calls),
 		Took95:       make(map[string]time.Duration),
+		schedules:    schedules,
 		streaks:      make(map[string]failureStreak),
 		openBreakers: make(map[string]history.Away),
 	}
@@ -83,10 +89,6 @@ func readRates(ctx context.Context, q *eventsdb.Queries, now time.Time) (*Rates,
 		maps.DeleteFunc(m.Away, func(_ string, away history.Away) bool { return away.Paused })
 		minutes[i].Merge(m)
 		r.LastAt = row.Minute.Time.UTC()
-	}
-	r.schedules, err = inspect.ReadRetrySchedules(ctx, q)
-	if err != nil {
-		return nil, err
 	}
 
 	for i := range minutes {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/operate/states"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -33,40 +34,36 @@ func (o *Overview) addAwaited(ctx context.Context, q *eventsdb.Queries) error {
 	if err != nil {
 		return fmt.Errorf("read the subscriptions of standbys: %w", err)
 	}
-	for i, g := range o.Groups {
-		if !slices.Contains(awaiting, g.Name) {
-			continue
+	return batch.Each(ctx, awaiting, func(ctx context.Context, group string) error {
+		i := slices.IndexFunc(o.Groups, func(g Group) bool { return g.Name == group })
+		if i < 0 {
+			return nil
 		}
-		o.Groups[i].Awaited, err = readAwaited(ctx, q, g.Name)
+		bySubscriber, err := periods.Read(ctx, q, group)
 		if err != nil {
 			return err
 		}
-	}
-	return nil
+		o.Groups[i].Awaited, err = ListAwaited(ctx, q, bySubscriber)
+		return err
+	})
 }
 
-// readAwaited returns a group's awaited subscriptions, sorted by subscriber.
-func readAwaited(ctx context.Context, q *eventsdb.Queries, group string) ([]Awaited, error) {
-	bySubscriber, err := periods.Read(ctx, q, group)
-	if err != nil {
-		return nil, err
-	}
-	return ListAwaited(ctx, q, bySubscriber)
-}
-
-func ListAwaited(ctx context.Context, q *eventsdb.Queries, bySubscriber map[string][]periods.Period) (list []Awaited, err error) {
+// ListAwaited returns the awaited subscriptions in some periods, sorted by subscriber.
+func ListAwaited(ctx context.Context, q *eventsdb.Queries, bySubscriber map[string][]periods.Period) ([]Awaited, error) {
+	var list []Awaited
+	var steps []batch.Step
 	for _, name := range slices.Sorted(maps.Keys(bySubscriber)) {
 		for _, dropped := range []bool{false, true} {
-			awaited, err := countAwaited(ctx, q, bySubscriber[name], dropped)
-			if err != nil {
-				return nil, err
-			}
-			if len(awaited.Types) > 0 {
-				list = append(list, awaited)
-			}
+			i := len(list)
+			list = append(list, Awaited{})
+			steps = append(steps, func(ctx context.Context) (err error) {
+				list[i], err = countAwaited(ctx, q, bySubscriber[name], dropped)
+				return err
+			})
 		}
 	}
-	return list, nil
+	err := batch.Do(ctx, steps...)
+	return slices.DeleteFunc(list, func(a Awaited) bool { return len(a.Types) == 0 }), err
 }
 
 // These limits bound how many events [countAwaited] examines for one subscriber.

@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -78,15 +77,7 @@ type SubscriberStatus struct {
 }
 
 // addSubscribers fills in the status of each subscriber, both in its group and in o.Subscribers.
-func (o *Overview) addSubscribers(ctx context.Context, f *facts) error {
-	types, err := f.Queries.EventTypes(ctx)
-	if err != nil {
-		return fmt.Errorf("read the event types: %w", err)
-	}
-	partitions, err := o.partitionsOfLateEvents(ctx, f)
-	if err != nil {
-		return fmt.Errorf("find the partitions of late events: %w", err)
-	}
+func (o *Overview) addSubscribers(f *facts, types []eventsdb.OutboxType, partitions map[int64]int32) {
 	for i := range o.Groups {
 		g := &o.Groups[i]
 		for _, m := range f.MembersWhere(func(m *states.Member) bool { return m.Registered && m.GroupName == g.Name }) {
@@ -100,7 +91,6 @@ func (o *Overview) addSubscribers(ctx context.Context, f *facts) error {
 		o.Subscribers = append(o.Subscribers, g.Subscribers...)
 	}
 	slices.SortStableFunc(o.Subscribers, func(a, b SubscriberStatus) int { return b.severity() - a.severity() })
-	return nil
 }
 
 // subscriberStatus builds the status of m from the event counts and the rates.

@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/redact"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/transaction"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -92,20 +93,19 @@ func FindWorkers(ctx context.Context, db transaction.DB) (w Workers, err error) 
 // findWorkers returns the workers both by group and combined. groups is sorted by name, and always
 // starts with the unnamed group.
 func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all Workers, err error) {
-	rows, err := q.WorkerSessions(ctx, eventsdb.WorkerSessionsParams{
-		ApplicationPrefix: pgnames.Application,
-		Owner:             pgnames.OwnerApplication,
-		Listener:          pgnames.ListenerApplication,
-		SubscriberKey:     int64(pgnames.SubscriberLock),
-	})
-	if err != nil {
-		return nil, all, fmt.Errorf("look for sessions: %w", err)
-	}
-	named, err := q.KnownGroups(ctx)
-	if err != nil {
-		return nil, all, fmt.Errorf("read the groups: %w", err)
-	}
-	reports, err := presence.Read(ctx, q)
+	var rows []eventsdb.WorkerSessionsRow
+	var named []eventsdb.OutboxGroup
+	var reports []presence.Report
+	err = batch.Do(ctx,
+		batch.Named("look for sessions", batch.With(&rows, q.WorkerSessions, eventsdb.WorkerSessionsParams{
+			ApplicationPrefix: pgnames.Application,
+			Owner:             pgnames.OwnerApplication,
+			Listener:          pgnames.ListenerApplication,
+			SubscriberKey:     int64(pgnames.SubscriberLock),
+		})),
+		batch.Named("read the groups", batch.Into(&named, q.KnownGroups)),
+		batch.With(&reports, presence.Read, q),
+	)
 	if err != nil {
 		return nil, all, err
 	}

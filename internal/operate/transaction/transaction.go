@@ -12,12 +12,15 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/delta"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 	"github.com/outbox/outbox/internal/pg/pgsession"
+	"github.com/outbox/outbox/internal/pg/pgusable"
 )
 
 // DB is a pool, a connection or the caller's transaction.
@@ -129,26 +132,54 @@ func Queries(conn eventsdb.DBTX) *eventsdb.Queries {
 // The transaction always ends with a rollback. If db is the caller's transaction, that restores its
 // planner settings.
 func Read(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
-	// A custom DB gets no snapshot, because requesting one would bypass its Begin method.
-	kind := pgsession.Reading
-	switch db.(type) {
-	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
-		kind = pgsession.Snapshot
+	finishCtx, cancel := withGracePeriod(ctx, finishTimeout)
+	defer cancel()
+	if isPlain(db) {
+		return readPlain(ctx, finishCtx, db, fn)
 	}
-	tx, err := pgsession.Begin(ctx, db, kind)
+
+	// A custom DB gets no snapshot, because requesting one would bypass its Begin method.
+	tx, err := pgsession.Begin(ctx, db, pgsession.Reading)
 	if err != nil {
 		return err
 	}
 	err = fn(Queries(tx))
-
-	finishCtx, cancel := withGracePeriod(ctx, finishTimeout)
-	defer cancel()
 	return cmp.Or(err, tx.Rollback(finishCtx))
+}
+
+// isPlain reports whether db is a usable pool or connection of pgx.
+func isPlain(db DB) bool {
+	switch db.(type) {
+	case *pgx.Conn, *pgxpool.Conn, *pgxpool.Pool:
+		return !pgusable.IsNil(db)
+	}
+	return false
+}
+
+// readPlain is [Read] for a pool or connection. The steps of [batch.Do] share their round trips.
+func readPlain(ctx, finishCtx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
+	switch db := db.(type) {
+	case *pgxpool.Pool:
+		timeout.Progress(ctx)
+		return db.AcquireFunc(ctx, func(conn *pgxpool.Conn) error { return readPlain(ctx, finishCtx, conn.Conn(), fn) })
+	case *pgxpool.Conn:
+		return readPlain(ctx, finishCtx, db.Conn(), fn)
+	}
+	conn := db.(*pgx.Conn)
+	err := fn(eventsdb.New(delta.Statements(pgsession.LazySnapshot(conn))))
+	if conn.PgConn().TxStatus() == 'I' {
+		return err
+	}
+	_, rollbackErr := conn.Exec(finishCtx, "rollback")
+	return cmp.Or(err, rollbackErr)
 }
 
 // Snapshot runs fn in a transaction whose statements share one snapshot. If db is the caller's
 // transaction, the caller's isolation level applies instead.
 func Snapshot(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) error {
+	if isPlain(db) {
+		return Read(ctx, db, fn)
+	}
 	return pgsession.Within(ctx, db, pgsession.Snapshot, func(tx pgx.Tx) error { return fn(Queries(tx)) })
 }
 
@@ -157,16 +188,17 @@ func Snapshot(ctx context.Context, db DB, fn func(*eventsdb.Queries) error) erro
 // returns that as an *incident.Incident. If there is none, it tries again.
 //
 // If db is the caller's transaction, the caller's lock timeout applies, and read runs only once.
-func ReadUnlessLocked(ctx context.Context, db DB, read func(*eventsdb.Queries) error) error {
+func ReadUnlessLocked(ctx context.Context, db DB, read func(context.Context, *eventsdb.Queries) error) error {
 	ownsTx := pgsession.GetsSettings(db)
 	for {
 		err := Snapshot(ctx, db, func(q *eventsdb.Queries) error {
-			if ownsTx {
-				if err := q.LimitLockWaits(ctx, incident.LockedAfter.Milliseconds()); err != nil {
-					return err
-				}
+			if !ownsTx {
+				return read(ctx, q)
 			}
-			return read(q)
+			return batch.Do(ctx,
+				func(ctx context.Context) error { return q.LimitLockWaits(ctx, incident.LockedAfter.Milliseconds()) },
+				func(ctx context.Context) error { return read(ctx, q) },
+			)
 		})
 		if !ownsTx || errtext.SQLState(err) != errtext.LockNotAvailable {
 			return err

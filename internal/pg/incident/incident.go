@@ -7,8 +7,10 @@ package incident
 
 import (
 	"context"
+	"slices"
 	"sync"
 
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/schema"
 )
@@ -61,19 +63,15 @@ type Workers struct {
 // Find returns all current incidents, the most severe first. If it sees a lock, it takes
 // [LockedAfter] to confirm that the lock persists.
 func Find(ctx context.Context, q *eventsdb.Queries, workers Workers) ([]*Incident, error) {
-	var found []*Incident
-	for _, find := range []func(context.Context, *eventsdb.Queries, Workers) (*Incident, error){
-		FindLock, FindReadOnly, findConnectionLimit, findInvalidIndexes,
-	} {
-		incident, err := find(ctx, q, workers)
-		if err != nil {
-			return nil, err
-		}
-		if incident != nil {
-			found = append(found, incident)
-		}
+	found := make([]*Incident, 4)
+	find := func(i int, one func(context.Context, *eventsdb.Queries, Workers) (*Incident, error)) batch.Step {
+		return batch.Into(&found[i], func(ctx context.Context) (*Incident, error) { return one(ctx, q, workers) })
 	}
-	return found, nil
+	err := batch.Do(ctx, find(0, FindLock), find(1, FindReadOnly), find(2, findConnectionLimit), find(3, findInvalidIndexes))
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(found, func(i *Incident) bool { return i == nil }), nil
 }
 
 var tableNames = sync.OnceValue(func() []string {

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -52,10 +54,16 @@ func (c *Client) Do(ctx context.Context, limit time.Duration, do func(context.Co
 		defer stopWatching()
 	}
 
-	state, installed, err := ReadSchema(ctx, Queries(c.conn))
+	var state eventsdb.SchemaThereRow
+	var installed schema.Installed
+	readSchema := func(ctx context.Context) (err error) {
+		state, installed, err = ReadSchema(ctx, Queries(c.conn))
+		return err
+	}
+	var now pgtype.Timestamptz
+	err = batch.Do(ctx, readSchema, batch.Into(&now, Queries(c.conn).ServerTime), c.warnOfHiddenRows)
 	if err == nil {
-		c.Target.warnOfHiddenRows(ctx, c.conn)
-		err = do(ctx, c.conn)
+		err = do(context.WithValue(ctx, beganKey{}, now.Time), c.conn)
 	}
 	// On an old server, no migration would help.
 	if state.ServerMajor != 0 && installed.Version < schema.Latest {
@@ -75,6 +83,11 @@ func (c *Client) Do(ctx context.Context, limit time.Duration, do func(context.Co
 	}
 	return c.Target.Explain(ExplainPrivilege(err, c.conn.Config().User))
 }
+
+type beganKey struct{}
+
+// Began returns the database's time at the start of the [Client.Do] that has provided ctx.
+func Began(ctx context.Context) time.Time { return ctx.Value(beganKey{}).(time.Time) }
 
 // Close closes the connection, if there is one.
 func (c *Client) Close(ctx context.Context) {
@@ -97,31 +110,37 @@ func (target *Target) FindLock(ctx context.Context) (*incident.Incident, error) 
 }
 
 // warnOfHiddenRows warns once that row-level security may hide rows from the command.
-func (target *Target) warnOfHiddenRows(ctx context.Context, conn *pgx.Conn) {
-	if target.stderr == nil {
-		return
+func (c *Client) warnOfHiddenRows(ctx context.Context) error {
+	if c.Target.stderr == nil {
+		return nil
 	}
-	hidden, err := Queries(conn).RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}})
+	hidden, err := Queries(c.conn).RowSecurity(ctx, eventsdb.RowSecurityParams{Commands: []string{"r"}})
 	if err == nil && len(hidden) > 0 {
-		fmt.Fprintf(target.stderr,
+		fmt.Fprintf(c.Target.stderr,
 			"outbox: row-level security can hide rows of events.%s from role %q: see `outbox doctor`\n",
 			hidden[0].Name, hidden[0].Role)
 	}
-	target.stderr = nil
+	if !errors.Is(err, batch.ErrStopped) {
+		c.Target.stderr = nil
+	}
+	return nil
 }
 
 // ReadSchema returns facts about the schema and its version, or an error if commands cannot use it.
 func ReadSchema(ctx context.Context, queries *eventsdb.Queries) (state eventsdb.SchemaThereRow, installed schema.Installed, err error) {
-	state, err = queries.SchemaThere(ctx)
-	if err != nil {
-		return state, installed, fmt.Errorf("look for the schema: %w", err)
+	findSchema := func(ctx context.Context) (err error) {
+		state, err = queries.SchemaThere(ctx)
+		if err != nil {
+			return fmt.Errorf("look for the schema: %w", err)
+		}
+		if !state.Versioned {
+			return preflight.Unmigrated(state)
+		}
+		return nil
 	}
-	if !state.Versioned {
-		return state, installed, preflight.Unmigrated(state)
-	}
-	installed, err = schema.ReadInstalled(ctx, queries)
+	err = batch.Do(ctx, findSchema, batch.Named("read the schema's version", batch.With(&installed, schema.ReadInstalled, queries)))
 	if err != nil {
-		return state, installed, fmt.Errorf("read the schema's version: %w", err)
+		return state, installed, err
 	}
 	if installed.Version < schema.Latest {
 		return state, installed, &preflight.UnmigratedError{

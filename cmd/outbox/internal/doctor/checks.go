@@ -24,6 +24,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/archiving"
 	"github.com/outbox/outbox/internal/operate/status"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -99,7 +100,7 @@ func (e *Examination) checkWorkers(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	e.canReadStatus = true
+	e.overview = o
 	if o.NobodyDelivers() && !o.Grouped() { // With groups, each one that is down has a problem below.
 		summary := strings.ToLower(o.Summary[:1]) + o.Summary[1:]
 		e.add("workers", ResultProblem, noWorkerRemedy(o), "nobody delivers: %s", summary)
@@ -160,7 +161,7 @@ func (e *Examination) checkProtection(ctx context.Context) (string, error) {
 	switch {
 	case protection.IsProduction():
 		return protection.String(), nil
-	case protection.IsCopy() && !e.canReadStatus: // Otherwise checkWorkers has given the advice.
+	case protection.IsCopy() && e.overview == nil: // Otherwise checkWorkers has given the advice.
 		e.add("protection", ResultProblem, "", "%s", protection.Err())
 	case protection.IsCopy():
 		e.add("protection", ResultNote, "", "%s", protection)
@@ -171,7 +172,7 @@ func (e *Examination) checkProtection(ctx context.Context) (string, error) {
 // checkSubscriptions notes the subscribed types that no worker has seen. They are not problems,
 // because a new type cannot be told from a misspelt one.
 func (e *Examination) checkSubscriptions(ctx context.Context) (string, error) {
-	if !e.canReadStatus { // Another check reports the reason.
+	if e.overview == nil { // Another check reports the reason.
 		return "", nil
 	}
 	unseen, err := status.UnseenTypes(ctx, e.Conn)
@@ -186,7 +187,7 @@ func (e *Examination) checkIncidents(ctx context.Context) (text string, err erro
 	switch {
 	case e.lock != nil:
 		found = append(found, e.lock)
-	case !e.canReadStatus:
+	case e.overview == nil:
 		found, err = incident.Find(ctx, e.q, incident.Workers{})
 	}
 	for _, one := range found {
@@ -201,7 +202,7 @@ const echoTimeout = 5 * time.Second
 var errNoEcho = fmt.Errorf("no notification came within %s", echoTimeout)
 
 func (e *Examination) checkNotifications(ctx context.Context) (string, error) {
-	w, _ := status.FindWorkers(ctx, e.Conn) // checkWorkers reports the error.
+	w := e.workers(ctx)
 	listens := slices.ContainsFunc(w.Owners, func(o status.Owner) bool { return !pgnames.Pooled(o.Application) })
 	if (e.pooled || len(w.Owners) > 0 && !listens) && e.direct == e.main {
 		return "the workers have --pooled: they poll, and need no notifications", nil
@@ -230,15 +231,12 @@ func (e *Examination) checkNotifications(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	mode, err := e.q.NotifyMode(ctx)
-	if err != nil {
-		return "", err
-	}
+	var mode string
+	var facts eventsdb.SchemaFactsRow
+	err = batch.Do(ctx, batch.Into(&mode, e.q.NotifyMode), batch.Into(&facts, e.q.SchemaFacts))
 	if mode == "missing" { // checkSchema reports the missing trigger.
 		return "", nil
 	}
-
-	facts, err := e.q.SchemaFacts(ctx)
 	if mode == "off" && facts.MaxPreparedTransactions == 0 { // Two-phase commit needs "off".
 		e.add("notifications", ResultProblem, "outbox migrate notify gated",
 			"publishers do not notify, so workers have to poll")
@@ -277,20 +275,14 @@ func (e *Examination) echo(ctx context.Context) (took time.Duration, err error) 
 }
 
 func (e *Examination) checkSchema(ctx context.Context) (string, error) {
-	installed, err := schema.ReadInstalled(ctx, e.q)
-	if err != nil {
-		return "", err
-	}
-	if installed.Version > migrations.Latest {
+	if e.installed.Version > migrations.Latest {
 		e.add("schema", ResultNote, "",
 			"the schema has version %d, and this program knows %d: workers keep running; use a newer program to check the schema",
-			installed.Version, migrations.Latest)
+			e.installed.Version, migrations.Latest)
 		return "", nil
 	}
 
-	config := e.direct.ConnConfig("doctor")
-	config.DefaultQueryExecMode = pgx.QueryExecModeExec // The connection may be pooled.
-	differences, err := migrations.Check(ctx, config)
+	differences, err := migrations.Check(ctx, e.direct.ConnConfig("doctor"))
 	var names []string
 	for _, d := range differences {
 		names = append(names, d.String())
@@ -299,7 +291,7 @@ func (e *Examination) checkSchema(ctx context.Context) (string, error) {
 	if len(names) > 0 {
 		e.add("schema", ResultProblem, "outbox migrate up", "%s", firstAndCount(names))
 	}
-	return fmt.Sprintf("the schema is complete, with version %d", installed.Version), err
+	return fmt.Sprintf("the schema is complete, with version %d", e.installed.Version), err
 }
 
 func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
@@ -312,8 +304,7 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 		return fmt.Sprintf("role %s has the privileges that a worker needs to start", e.server.Role), err
 	}
 
-	// Ignore the error: the role may also lack the privileges to list the workers.
-	w, _ := status.FindWorkers(ctx, e.Conn)
+	w := e.workers(ctx)
 	if slices.ContainsFunc(w.Owners, func(o status.Owner) bool { return o.User != e.server.Role }) {
 		return fmt.Sprintf("role %s is not the workers' role; they checked their privileges at startup",
 			e.server.Role), nil
@@ -326,7 +317,7 @@ func (e *Examination) checkPrivileges(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	hasOtherJob := e.canReadStatus || isPublisher // A role without any job gets the grants.
+	hasOtherJob := e.overview != nil || isPublisher // A role without any job gets the grants.
 	if hasOtherJob && len(w.Owners) == 0 && !isWorker {
 		e.add("privileges", ResultUnknown, "",
 			"role %s is not set up for a worker: to check the workers' privileges, connect as their role (%s describes it)",
@@ -363,14 +354,10 @@ func (e *Examination) checkIsolation(context.Context) (string, error) {
 }
 
 func (e *Examination) checkTransactions(ctx context.Context) (string, error) {
-	open, err := e.q.OpenTransactions(ctx, eventsdb.OpenTransactionsParams{
-		IdleS:   e.limits.IdleTransaction.Seconds(),
-		ActiveS: e.limits.ActiveTransaction.Seconds(),
-	})
-	if err != nil {
-		return "", err
-	}
-
+	var open []eventsdb.OpenTransactionsRow
+	var prepared []eventsdb.PreparedTransactionsRow
+	limits := eventsdb.OpenTransactionsParams{IdleS: e.limits.IdleTransaction.Seconds(), ActiveS: e.limits.ActiveTransaction.Seconds()}
+	err := batch.Do(ctx, batch.With(&open, e.q.OpenTransactions, limits), batch.With(&prepared, e.q.PreparedTransactions, limits.IdleS))
 	for _, t := range open {
 		activity := "has worked in one transaction for"
 		if t.Idle {
@@ -380,14 +367,13 @@ func (e *Examination) checkTransactions(ctx context.Context) (string, error) {
 			t.Pid, cmp.Or(screen.Cut(t.Application, 20, true), t.UserName), activity, screen.Duration(seconds(t.OpenS)))
 	}
 
-	prepared, err := e.q.PreparedTransactions(ctx, e.limits.IdleTransaction.Seconds())
 	for _, t := range prepared {
 		e.add("transactions", ResultProblem, fmt.Sprintf("ROLLBACK PREPARED %s;     or commit it",
 			words.SQLLiteral(t.Gid)),
 			"a transaction of %s was prepared %s ago, and holds up VACUUM", t.Owner, screen.Duration(seconds(t.OpenS)))
 	}
 
-	if len(open)+len(prepared) == 0 && !e.server.SeesAll {
+	if err == nil && len(open)+len(prepared) == 0 && !e.server.SeesAll {
 		e.add("transactions", ResultUnknown, e.monitorGrant(),
 			"role %s does not see how long the transactions of others are open", e.server.Role)
 	}
@@ -422,7 +408,7 @@ func (e *Examination) checkIndexes(ctx context.Context) (string, error) {
 // checkRetention notes events that have outlived the retention. They are not a problem, because a
 // team may keep them on purpose.
 func (e *Examination) checkRetention(ctx context.Context) (string, error) {
-	if !e.canReadStatus { // Another check reports the reason.
+	if e.overview == nil { // Another check reports the reason.
 		return "", nil
 	}
 	days, err := e.q.OldestPublishedDays(ctx, daily.Sample)

@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/view"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/operate/status"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/incident"
@@ -33,10 +34,11 @@ type Examination struct {
 	limits       Limits
 	q            *eventsdb.Queries
 	server       eventsdb.DoctorServerRow
+	installed    schema.Installed
 	// statusProblems has the problems that only `outbox status` explains.
 	statusProblems []view.Problem
-	// canReadStatus is set if the role can read everything that `outbox status` shows.
-	canReadStatus bool
+	// overview is nil unless the role can read everything that `outbox status` shows.
+	overview *status.Overview
 	// lock is the lock that blocks reads of a table, or nil.
 	lock      *incident.Incident
 	obstacles []preflight.Obstacle
@@ -91,6 +93,15 @@ func (e *Examination) Count(r Result) (n int) {
 // Run connects and runs checks. It stops early if the database is unreachable, too old or a
 // standby, or has no usable schema.
 func (e *Examination) Run(ctx context.Context, checks []Check) {
+	// In a step, each statement takes only one round trip. The checks share none, so that the
+	// timeout of one affects no other.
+	_ = batch.Do(ctx, func(ctx context.Context) error {
+		e.run(ctx, checks)
+		return nil
+	})
+}
+
+func (e *Examination) run(ctx context.Context, checks []Check) {
 	conn, err := e.main.Connect(ctx)
 	if errors.Is(err, database.ErrSessionTimeout) && e.direct != e.main {
 		// A locked table may have filled the pooler, so look for the lock through the direct URL.
@@ -107,7 +118,13 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 
 	e.setConn(conn)
 	defer func() { database.Close(ctx, e.Conn) }()
-	e.server, err = e.q.DoctorServer(ctx)
+	var state eventsdb.SchemaThereRow
+	var schemaErr error
+	readSchema := func(ctx context.Context) error {
+		state, e.installed, schemaErr = database.ReadSchema(ctx, e.q)
+		return nil
+	}
+	err = batch.Do(ctx, batch.Into(&e.server, e.q.DoctorServer), readSchema)
 	if err != nil {
 		e.add("database", ResultProblem, "", "%s", cli.ErrorLine(ctx, e.main.Explain(err)))
 		return
@@ -118,7 +135,6 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 		return
 	}
 
-	state, installed, err := database.ReadSchema(ctx, e.q)
 	if state.InRecovery {
 		e.add("database", ResultProblem, "",
 			"%s is a standby: give the address of the primary (with several hosts, add target_session_attrs=read-write)",
@@ -128,8 +144,8 @@ func (e *Examination) Run(ctx context.Context, checks []Check) {
 
 	server, _, _ := strings.Cut(e.server.Version, " ")
 	e.add("database", ResultOK, "", "%s answers: PostgreSQL %s", e.main.Server(), server)
-	if err != nil {
-		e.addSchemaProblem(ctx, err, installed.UpgradeCommand())
+	if schemaErr != nil {
+		e.addSchemaProblem(ctx, schemaErr, e.installed.UpgradeCommand())
 		return
 	}
 
@@ -217,6 +233,16 @@ func (e *Examination) reconnect(ctx context.Context) error {
 	}
 	e.setConn(conn)
 	return nil
+}
+
+// workers returns the connected workers, or none if the role may not list them. checkWorkers
+// reports that error.
+func (e *Examination) workers(ctx context.Context) status.Workers {
+	if e.overview != nil {
+		return e.overview.Workers
+	}
+	w, _ := status.FindWorkers(ctx, e.Conn)
+	return w
 }
 
 func (e *Examination) hasFinding(check string) bool {

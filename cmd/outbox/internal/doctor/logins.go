@@ -10,6 +10,7 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/manual"
 	"github.com/outbox/outbox/internal/operate/status"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
@@ -17,16 +18,18 @@ import (
 // checkLogins reports the replicas that could not take over from a frozen one. It also says if the
 // current role cannot see whether a worker is frozen.
 func (e *Examination) checkLogins(ctx context.Context, o *status.Overview) error {
-	for i := range o.Groups {
-		if err := e.checkTakeover(ctx, &o.Groups[i].GroupWorkers); err != nil {
-			return err
-		}
+	if len(o.Workers.Owners) == 0 {
+		return nil
 	}
-
-	access, err := e.q.SessionAccess(ctx, eventsdb.SessionAccessParams{
-		Roles:  []string{e.server.Role},
-		Logins: directLogins(o.Workers.Owners),
-	})
+	checkGroup := func(ctx context.Context, g status.Group) error { return e.checkTakeover(ctx, &g.GroupWorkers) }
+	var access []eventsdb.SessionAccessRow
+	err := batch.Do(ctx,
+		func(ctx context.Context) error { return batch.Each(ctx, o.Groups, checkGroup) },
+		batch.With(&access, e.q.SessionAccess, eventsdb.SessionAccessParams{
+			Roles:  []string{e.server.Role},
+			Logins: directLogins(o.Workers.Owners),
+		}),
+	)
 	hidden := slices.IndexFunc(access, func(a eventsdb.SessionAccessRow) bool { return !a.Sees })
 	if hidden >= 0 {
 		e.add("workers", ResultUnknown, e.monitorGrant(),

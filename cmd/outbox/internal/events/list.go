@@ -118,10 +118,6 @@ type Page struct {
 // readPage fills one page of a list or search. After Ctrl-C it returns the events that it has
 // found.
 func readPage(ctx context.Context, app *cli.App, conn *pgx.Conn, cmd *cobra.Command, scan inspect.Scan) (*Page, error) {
-	now, err := database.Queries(conn).ServerTime(ctx)
-	if err != nil {
-		return nil, err
-	}
 	searches := !scan.Query.IsZero()
 	scan.Page.Newest = scan.Page.Newest || searches
 
@@ -141,7 +137,7 @@ func readPage(ctx context.Context, app *cli.App, conn *pgx.Conn, cmd *cobra.Comm
 		Next:        found.Next,
 		state:       scan.Filter.State,
 		filtered:    scan.Filter != inspect.Filter{State: scan.Filter.State} || searches,
-		now:         now.Time,
+		now:         database.Began(ctx),
 		interrupted: interrupted,
 	}
 	if searches {

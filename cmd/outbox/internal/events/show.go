@@ -59,10 +59,6 @@ withdrawal.`,
 			return err
 		},
 		Read: func(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
-			now, err := database.Queries(conn).ServerTime(ctx)
-			if err != nil {
-				return nil, err
-			}
 			if publicID != "" {
 				location, err := inspect.Locate(ctx, conn, publicID)
 				switch {
@@ -86,7 +82,7 @@ withdrawal.`,
 				return nil, err
 			}
 			pauses, err := status.ReceiverPausesOfEvent(ctx, conn, detail)
-			return eventDetail{detail, now.Time, pauses}, err
+			return eventDetail{detail, database.Began(ctx), pauses}, err
 		},
 	})
 }

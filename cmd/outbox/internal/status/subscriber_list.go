@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/status"
+	"github.com/outbox/outbox/internal/pg/batch"
 )
 
 // NewSubscriberListCommand returns `outbox subscriber list`.
@@ -61,18 +62,22 @@ func readSubscribers(ctx context.Context, conn *pgx.Conn) (view.Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	types := make(map[string][]string)
+	err = batch.Each(ctx, o.Subscribers, func(ctx context.Context, s status.SubscriberStatus) (err error) {
+		types[s.Name], err = inspect.SubscribedTypes(ctx, conn, s.Name)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
 	rows := []subscriberRow{}
 	for _, s := range o.Subscribers {
-		types, err := inspect.SubscribedTypes(ctx, conn, s.Name)
-		if err != nil {
-			return nil, err
-		}
 		state, verdict := s.State(o.At)
 		rows = append(rows, subscriberRow{
 			Name:         s.Name,
 			Group:        s.Group,
 			State:        state,
-			Types:        append([]string{}, types...),
+			Types:        append([]string{}, types[s.Name]...),
 			AwaitedTypes: []string{},
 			Lacks:        s.Lacks.N,
 			LacksAtLeast: s.Lacks.AtLeast,
