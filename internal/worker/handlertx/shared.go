@@ -57,7 +57,8 @@ type sharedTxKey struct{}
 func (s *sharedTx[Tx]) join(ctx context.Context, work func(context.Context, Tx) error) error {
 	// The server's timeout starts anew with each statement, so it has to shrink as time passes.
 	if s.limit > time.Until(s.giveWayAt) {
-		err := s.conn.exec(ctx, s.lowerLimit())
+		s.limit = statementLimit(s.ctx)
+		err := s.conn.exec(ctx, "SELECT "+limitStatementsSQL(milliseconds(s.limit)))
 		if err != nil {
 			return err
 		}
@@ -74,12 +75,6 @@ func (s *sharedTx[Tx]) join(ctx context.Context, work func(context.Context, Tx) 
 		return s.conn.inspect(checkInTransaction)
 	}
 	return s.conn.exec(ctx, checkOpenSQL)
-}
-
-// lowerLimit sets limit to the time that is left, and returns the statement that tells the server.
-func (s *sharedTx[Tx]) lowerLimit() string {
-	s.limit = statementLimit(s.ctx)
-	return "SELECT " + limitStatementsSQL(milliseconds(s.limit))
 }
 
 // ShareTx implements [dispatch.TxSharer].
@@ -137,11 +132,7 @@ func (c *call[Tx]) beginShared(ctx, hooksCtx context.Context, events []*event.Ev
 	if err != nil {
 		return nil, err
 	}
-	statements := forbidCommitSQL
-	if isPGX(c.conn) { // It takes several statements at once, which saves a round trip later.
-		statements += "; " + s.lowerLimit()
-	}
-	err = c.conn.exec(ctx, statements)
+	err = c.conn.exec(ctx, forbidCommitSQL)
 	s.giveWayAt = time.Now().Add(giveWayAfter)
 	return s, err
 }

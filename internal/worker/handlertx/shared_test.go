@@ -180,9 +180,9 @@ func TestSharedTimeoutIsLoweredOnlyIfNeeded(t *testing.T) {
 		timeouts    string
 		roundTrips  int32
 	}{
-		"a quick handler leaves it":                   {0, 100 * time.Millisecond, "825ms 825ms", 6},
-		"a slow handler costs a round trip":           {0, 250 * time.Millisecond, "825ms 575ms", 7},
-		"a slow BEGIN lowers it without a round trip": {200 * time.Millisecond, 250 * time.Millisecond, "625ms 625ms", 6},
+		"a quick handler leaves it":         {0, 100 * time.Millisecond, "825ms 825ms", 6},
+		"a slow handler costs a round trip": {0, 250 * time.Millisecond, "825ms 575ms", 7},
+		"a slow BEGIN uses up time too":     {200 * time.Millisecond, 250 * time.Millisecond, "825ms 375ms", 7},
 	} {
 		l.simulate(name, 2, func(t *testing.T, s *service) {
 			s.config.ConnConfig.Tracer = slowBegin{s, c.begin}
