@@ -12,7 +12,7 @@
 //  3. Any other window doubles at each reading while the pool has room. While the pool is full, it
 //     grows only with calls that succeed, and each failure takes a slot away.
 //  4. A window is on trial until eight calls have succeeded, or while its first calls seem to wait.
-//     It then shrinks as if the subscriber yielded, which shortens the wait if they do.
+//     It then shrinks as if they did, which shortens the wait if that is true.
 //
 // The pool's count of cancelled acquisitions is not used, because it includes the service's own
 // requests. A handler's query that misses its deadline shows as a failed call.

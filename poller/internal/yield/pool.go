@@ -27,7 +27,7 @@ type round struct {
 	wait float64
 	// roomFor is how long the pool has had room, and stuckFor how long it has served nobody.
 	roomFor, stuckFor time.Duration
-	// share is the number of waiters that each subscriber may have, if it yields or is on trial.
+	// share is the number of waiters that each subscriber may have if it yields.
 	share float64
 }
 
@@ -41,14 +41,14 @@ type Pool struct {
 // is still open.
 func (p *Pool) Step(r Reading, windows []*Window) (open bool) {
 	now := p.measure(r)
-	var sharing float64
+	var yielding float64
 	for _, w := range windows {
 		w.evidence.add(w.calls, now)
-		if w.Yields() || w.onTrial() {
-			sharing++
+		if w.Yields() {
+			yielding++
 		}
 	}
-	now.share = queuePerConnection * float64(r.Size) / max(1, sharing)
+	now.share = queuePerConnection * float64(r.Size) / max(1, yielding)
 
 	for _, w := range windows {
 		if w.limit > 0 {

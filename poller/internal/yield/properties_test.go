@@ -46,7 +46,7 @@ func TestFirstSeconds(t *testing.T) {
 		"quick":        {scenario{handlers: query(2 * ms).times(3)}, 5 * ms, 0.95, true},
 		"api":          {scenario{handlers: calls.times(10)}, ms, 0.95, false},
 		"query first":  {scenario{handlers: handler{queries: 1, query: 2 * ms, after: 200 * ms}.times(10)}, 20 * ms, 0.9, true},
-		"api first":    {scenario{handlers: handler{queries: 1, query: 5 * ms, before: 200 * ms}.times(10)}, 20 * ms, 0.75, true},
+		"api first":    {scenario{handlers: handler{queries: 1, query: 5 * ms, before: 200 * ms}.times(10)}, 20 * ms, 0.85, true},
 		"busy api":     {scenario{handlers: calls.times(10), clients: 40}, 100 * ms, 0.85, false},
 		"late api":     {scenario{handlers: calls.times(10), clients: 40, clientsFrom: time.Second}, 100 * ms, 0.95, false},
 		"busy queries": {scenario{handlers: queries.times(10), clients: 40}, 200 * ms, 0.33, true},
@@ -264,5 +264,15 @@ func TestSlowQueries(t *testing.T) {
 	sc := scenario{handlers: query(500 * ms).times(10), jitter: 0.002, warmUp: 30 * time.Second, length: 30 * time.Second}
 	if got := simulate(sc, true).p50; got > 2500*ms {
 		t.Errorf("got a p50 of %s, want at most 2.5 s: the waiting requests justify no longer queue", got)
+	}
+}
+
+// Quick calls end before the pool has been read often enough to show that they wait.
+func TestQuickQueriesNeverFloodThePool(t *testing.T) {
+	t.Parallel()
+	for _, handlers := range [][]handler{query(2 * ms).times(3), query(20 * ms).times(1)} {
+		if got := simulate(scenario{handlers: handlers, jitter: 0.02}, true).mostRunning; got > FirstLimit {
+			t.Errorf("%+v: got %d calls at once, want at most %d", handlers[0], got, FirstLimit)
+		}
 	}
 }

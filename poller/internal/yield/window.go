@@ -8,6 +8,8 @@ import (
 const (
 	// FirstLimit is the limit with which a window opens.
 	FirstLimit = 8
+	// minTrial is the least duration of a trial. Quick calls need several readings for evidence.
+	minTrial = 8 * Interval
 	// demandPeriod is how long a window remembers how many calls were wanted.
 	demandPeriod = time.Second
 	// hangFactor is how many times as long as usual calls must take to count as hanging.
@@ -34,6 +36,7 @@ type Window struct {
 	trial float64 // the number of calls that must succeed before the trial ends
 	gain  float64 // the slots that a success adds; rises by 1 with each window of successes
 
+	age        time.Duration // since the window has opened
 	silentFor  time.Duration // for which no call has ended
 	reducedFor time.Duration // for which the subscriber has yielded and held calls back
 
@@ -58,8 +61,6 @@ func (w *Window) Reduced() bool { return w.reducedFor > lastingAfter }
 // Yields reports whether the subscriber's calls are known to wait for the pool.
 func (w *Window) Yields() bool { return w.evidence.waits > 0 }
 
-func (w *Window) onTrial() bool { return w.trial > 0 || w.evidence.suspect }
-
 // adjust applies the rules 2 to 4 of the package comment.
 func (w *Window) adjust(now round) {
 	if now.roomFor > demandPeriod && w.Yields() { // The backlog is over, but live events go on.
@@ -69,6 +70,7 @@ func (w *Window) adjust(now round) {
 	failed := float64(w.calls.Failed)
 	succeeded := ended.n - failed
 	w.trial -= succeeded
+	w.age += now.length
 	w.silentFor += now.length
 	if ended.n > 0 {
 		w.silentFor = 0
@@ -77,7 +79,7 @@ func (w *Window) adjust(now round) {
 	limit := w.limit
 	switch {
 	case w.Yields():
-		limit = w.approachShare(now)
+		limit = w.approach(now.share, now)
 		w.gain = 0
 		if w.calls.HeldBack {
 			w.reducedFor += now.length
@@ -86,8 +88,8 @@ func (w *Window) adjust(now round) {
 		limit *= 2
 	case ended.y < ended.n*now.stuckFor.Seconds(): // These calls cannot have got a connection.
 		limit += FirstLimit * succeeded
-	case w.onTrial():
-		limit = min(limit, max(2, w.approachShare(now))) // One of them may hang.
+	case w.trial > 0 || w.age < minTrial || w.evidence.suspect:
+		limit = min(limit, max(2, w.approach(0, now))) // One of the two may hang.
 	default:
 		w.gain = max(0, w.gain+(succeeded-failed)/limit)
 		limit += w.gain * succeeded
@@ -113,16 +115,16 @@ func (w *Window) hangs(now round) bool {
 	return w.silentFor.Seconds() > hangFactor*usual && w.calls.Running < FirstLimit
 }
 
-// approachShare returns a limit that is closer to the one at which the subscriber has its share of
-// the pool's queue. Each ended call makes its part of the change, so the pace follows the calls.
-func (w *Window) approachShare(now round) (limit float64) {
+// approach returns a limit that is closer to the one at which the subscriber has that many waiters
+// in the pool's queue. Each ended call makes its part of the change, so the pace follows the calls.
+func (w *Window) approach(waiters float64, now round) (limit float64) {
 	ended := w.calls.Ended
 	if ended.y == 0 {
 		return w.limit
 	}
 	limit = min(w.limit, float64(w.calls.Running)+ended.n+1)
 	waited := now.wait * max(1, math.Floor(w.evidence.waits))
-	change := min(1, now.share/limit) - min(1, waited*ended.n/ended.y)
+	change := min(1, waiters/limit) - min(1, waited*ended.n/ended.y)
 	if now.roomFor > 0 { // The pool's capacity is unknown, and may be far away.
 		change = 1
 	}
