@@ -6,7 +6,7 @@ import "time"
 const Interval = 20 * time.Millisecond
 
 // queuePerConnection is the number of waiters that keep a connection busy.
-const queuePerConnection = 0.5
+const queuePerConnection = 0.4
 
 // Reading holds the statistics of a pool at one moment.
 type Reading struct {
@@ -78,8 +78,10 @@ func (p *Pool) measure(r Reading) round {
 		now.wait = (r.Waited - p.last.Waited).Seconds() / max(1, now.acquired)
 		now.stuckFor = 0
 	}
-	// A released connection looks idle until its waiter runs, so one reading proves no room.
-	if r.Full || p.last.Full || now.wait > Interval.Seconds() {
+	// A released connection looks idle until its waiter runs, and that is often just when the pool
+	// is read. So room takes two readings, and far fewer waiters than keep the pool busy.
+	waiters := now.acquired * now.wait / max(now.length, Interval).Seconds()
+	if r.Full || p.last.Full || waiters > queuePerConnection*float64(r.Size)/3 {
 		now.roomFor = 0
 	}
 	p.last = r
