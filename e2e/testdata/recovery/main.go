@@ -31,9 +31,9 @@ func main() {
 	check(err)
 	w, err := outbox.NewWorker(outbox.Config{Pool: pool, Group: "shop", Log: zerolog.Nop()})
 	check(err)
-	var handled atomic.Int64
-	handler := outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error {
-		if e.ID <= aggregates && e.Attempt == 1 {
+	var calls, handled atomic.Int64
+	handler := outbox.HandlerFunc(func(context.Context, *outbox.Event) error {
+		if calls.Add(1) <= subscribers*aggregates {
 			return outbox.RetryAfter(3*time.Second, errors.New("not yet"))
 		}
 		handled.Add(1)
@@ -48,6 +48,7 @@ func main() {
 		FROM generate_series(1, $2) i`, aggregates, events)
 	check(err)
 
+	time.AfterFunc(3*time.Minute, func() { log.Fatalf("only %d calls have succeeded", handled.Load()) })
 	var live uint64
 	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	for range time.Tick(10 * time.Millisecond) {
