@@ -168,6 +168,13 @@ func Close(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
 	_ = conn.Close(ctx) // The work is done, so an error does not matter.
+
+	// pgx cancels an interrupted statement in the background. PgBouncer 1.18 can crash if the
+	// process exits during that request.
+	select {
+	case <-conn.PgConn().CleanupDone():
+	case <-time.After(500 * time.Millisecond):
+	}
 }
 
 // Database returns the name of the database, which defaults to the user name.
