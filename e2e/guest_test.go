@@ -6,11 +6,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lib/pause"
 )
 
 // poolReader is a handler that reads from the service's pool, and counts its calls.
@@ -25,6 +27,21 @@ func (r *poolReader) Handle(ctx context.Context, _ *outbox.Event) error {
 	defer r.running.Add(-1)
 	_, err := r.pool.Exec(ctx, "SELECT pg_sleep(0.02)")
 	return err
+}
+
+// apiCaller is a handler that needs no connection, and counts its calls.
+type apiCaller struct {
+	running atomic.Int32
+	full    atomic.Bool // two subscribers have run all their calls at once
+}
+
+func (c *apiCaller) Handle(ctx context.Context, _ *outbox.Event) error {
+	running := c.running.Add(1)
+	defer c.running.Add(-1)
+	if running == 2*64 {
+		c.full.Store(true)
+	}
+	return pause.For(ctx, 100*time.Millisecond)
 }
 
 // blockedHandler is a handler that needs no connection, and waits for its blocker.
@@ -43,16 +60,15 @@ func TestBacklogWaitsInTheWorker(t *testing.T) {
 	db := pgtest.Database(t)
 	pool := poolOf(t, db.URL, 4)
 	reader := &poolReader{pool: pool}
-	other := newBlocker()
+	api := &apiCaller{}
 	var workers []*running
 	for _, group := range []string{"shop", "billing"} {
 		workers = append(workers, startWorker(t, outbox.Config{Pool: pool, Group: group}, func(w *outbox.Worker) {
 			_ = w.Subscribe("Placed", "first", reader)
 			_ = w.Subscribe("Placed", "second", reader)
-			_ = w.Subscribe("Paid", "api", blockedHandler{other})
+			_ = w.Subscribe("Paid", "api", api)
 		}))
 	}
-	t.Cleanup(other.release)
 	backlog(t, db, "Placed", 5000)
 
 	for _, w := range workers {
@@ -64,9 +80,13 @@ func TestBacklogWaitsInTheWorker(t *testing.T) {
 		}
 		return nil
 	})
-	backlog(t, db, "Paid", 100)
-	other.await(t, 2*64)
-	other.release()
+	backlog(t, db, "Paid", 10_000)
+	pgtest.Eventually(t, func() error {
+		if !api.full.Load() {
+			return fmt.Errorf("%d calls need no connection, want 64 for each worker", api.running.Load())
+		}
+		return nil
+	})
 
 	for _, w := range workers {
 		w.checkNoAttemptUsed(db)
