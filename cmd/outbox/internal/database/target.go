@@ -164,16 +164,17 @@ func (target *Target) ConnectDirect(ctx context.Context, main *pgx.Conn, role st
 func Queries(conn *pgx.Conn) *eventsdb.Queries { return eventsdb.New(pgsession.Statements(conn)) }
 
 // Close closes conn gracefully, even if ctx is cancelled.
-func Close(ctx context.Context, conn *pgx.Conn) {
+func Close(ctx context.Context, conn *pgx.Conn) { closeAfterCancel(ctx, conn, time.Second) }
+
+// closeAfterCancel also waits, up to limit, for the request with which pgx cancels an interrupted
+// statement in the background. PgBouncer 1.18 can crash if the process exits during that request.
+func closeAfterCancel(ctx context.Context, conn *pgx.Conn, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
 	_ = conn.Close(ctx) // The work is done, so an error does not matter.
-
-	// pgx cancels an interrupted statement in the background. PgBouncer 1.18 can crash if the
-	// process exits during that request.
 	select {
 	case <-conn.PgConn().CleanupDone():
-	case <-time.After(500 * time.Millisecond):
+	case <-time.After(limit):
 	}
 }
 
