@@ -13,7 +13,9 @@ const (
 	minSlope = 0.5
 	// stayT, earlyT and certainT say how many standard errors a slope must be above 0. The last is
 	// high because the test is repeated in every round, and a false result slows a subscriber.
-	stayT, earlyT, certainT = 1.5, 2, 6
+	stayT    = 1.5
+	earlyT   = 2
+	certainT = 6
 	// minVariance is the least variance of the wait, relative to its squared mean. A pause of the
 	// process causes small changes of the wait, and lengthens all calls too.
 	minVariance = 0.005
