@@ -53,15 +53,25 @@ type DeadLetter struct {
 //
 // The test also fails if a new handler is never called because an earlier Deliver has given all of
 // its events to other subscribers. Use a [Group] for each service.
-func Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
+func Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker), options ...Option) {
 	t.Helper()
-	Group("").Deliver(t, db, subscribe)
+	Group("").Deliver(t, db, subscribe, options...)
 }
 
 // DeadLetters is [Deliver] for a test that expects dead letters. It returns them, ordered by id.
-func DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) []DeadLetter {
+func DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker), options ...Option) []DeadLetter {
 	t.Helper()
-	return Group("").DeadLetters(t, db, subscribe)
+	return Group("").DeadLetters(t, db, subscribe, options...)
+}
+
+// Option changes the worker of [Deliver] and [DeadLetters].
+type Option struct{ apply func(*outbox.Config) }
+
+// WithAudit sets [outbox.Config.Audit]. When Deliver returns, audit.events has a copy of each event
+// that all subscribers have handled. The migrations that [New] runs must create that table. As in
+// production, only one group can have the audit, and only its worker copies events.
+func WithAudit() Option {
+	return Option{func(c *outbox.Config) { c.Audit = true }}
 }
 
 // Group is a service's [outbox.Config.Group]. A named group receives all events in the test's
@@ -69,9 +79,9 @@ func DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) []DeadL
 type Group string
 
 // Deliver is [Deliver] for one group. It does not wait for other groups.
-func (g Group) Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
+func (g Group) Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker), options ...Option) {
 	t.Helper()
-	dead := g.DeadLetters(t, db, subscribe)
+	dead := g.DeadLetters(t, db, subscribe, options...)
 	if len(dead) == 0 {
 		return
 	}
@@ -83,7 +93,7 @@ func (g Group) Deliver(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) {
 }
 
 // DeadLetters is [DeadLetters] for one group.
-func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker)) []DeadLetter {
+func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker), options ...Option) []DeadLetter {
 	t.Helper()
 	release := takeSlot(t.Context(), db)
 	defer release()
@@ -98,7 +108,7 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	if err := calls.begin(t.Context(), db); err != nil {
 		t.Fatalf("outboxtest: read the subscriptions: %v", err)
 	}
-	w, err := outbox.NewWorker(outbox.Config{
+	config := outbox.Config{
 		DatabaseURL: db.URL,
 		Group:       string(g),
 		Since:       since,
@@ -113,7 +123,11 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 			},
 			Settled: func(outbox.SettledBatch) { pause.Signal(settled) },
 		},
-	})
+	}
+	for _, option := range options {
+		option.apply(&config)
+	}
+	w, err := outbox.NewWorker(config)
 	if err != nil {
 		t.Fatalf("outboxtest: %v", err)
 	}
@@ -134,7 +148,12 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	}
 	stop()
 	<-ended
-	if err := errors.Join(runErr, err); err != nil {
+	err = errors.Join(runErr, err)
+	if err == nil && config.Audit {
+		// Unlike Run, a drain does not end before it has copied the events that other groups finished.
+		_, err = w.Drain(t.Context())
+	}
+	if err != nil {
 		t.Fatalf("outboxtest: %v", testdb.Explain(err))
 	}
 	if err := calls.end(t.Context(), db); err != nil {
