@@ -8,7 +8,7 @@ builds:
     binary: outbox
     env: [CGO_ENABLED=0]
     flags: [-trimpath]
-    ldflags: ["-s -w -X main.version=v{{ .Version }}"] # what `outbox version` prints
+    ldflags: ["-s -w -X github.com/outbox/outbox/internal/lib/release.stamp=v{{ .Version }}"] # what `outbox version` prints
     mod_timestamp: "{{ .CommitTimestamp }}"
     goos: [linux, darwin, windows]
     goarch: [amd64, arm64]

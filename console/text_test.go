@@ -96,8 +96,8 @@ func TestShortErrorKeepsBothEnds(t *testing.T) {
 }
 
 func TestAdviceLinksOnlyToTheManual(t *testing.T) {
-	const url = manual.URL + "roles.md#erasing"
-	const link = `<a href="` + url + `" rel="noreferrer">` + url + "</a>"
+	url := manual.URL + "roles.md#erasing"
+	link := `<a href="` + url + `" rel="noreferrer">` + url + "</a>"
 	for text, want := range map[string]string{
 		"See " + url + " for more.": "See " + link + " for more.",
 		url + `"><b>`:               link + "&#34;&gt;&lt;b&gt;",

@@ -11,7 +11,7 @@ COPY . .
 ARG TARGETOS
 ARG TARGETARCH
 ARG VERSION
-RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -ldflags "-s -w -X main.version=$VERSION" -o /out/outbox ./cmd/outbox
+RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -ldflags "-s -w -X github.com/outbox/outbox/internal/lib/release.stamp=$VERSION" -o /out/outbox ./cmd/outbox
 
 # The binary is static and contains the time zones. It needs only the CA certificates, to verify
 # HTTPS sinks and the database.

@@ -24,7 +24,7 @@ var (
 	pageMention = regexp.MustCompile(`(?:"([A-Z][\w ]+)\\?" in)?[\s"(](?:\.\./)*(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
 	// fileURL finds the URL of one of our files, also where Go code joins it from two parts. A report
 	// quotes the heading, because an anchor would not fit into 80 columns.
-	fileURL = regexp.MustCompile(`(?:outbox/outbox/(?:blob|tree)/main/|(?:“([\w ]+)” in " \+ )?(manual)\.URL ?\+ ?["\x60])([\w./-]*\w)(?:#([\w-]+))?`)
+	fileURL = regexp.MustCompile(`(?:outbox/outbox/(?:blob|tree)/main/|(?:“([\w ]+)” in " \+ )?(manual)\.(?:URL|MainDocs) ?\+ ?["\x60])([\w./-]*\w)(?:#([\w-]+))?`)
 	// productFile matches the files whose text reaches users who have no clone.
 	productFile = regexp.MustCompile(`\.(go|html)$|^deploy/|^db/roles\.sql$`)
 	toolFile    = regexp.MustCompile(`_test\.go$|^(bench|tools|examples|internal/lab/testrig)/`)

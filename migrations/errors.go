@@ -47,7 +47,7 @@ const (
 	// team that adds published_at to its table would get all handled events again.
 	releasedHint = "Change it so that it matches, then migrate again. Nothing was changed."
 	// refusalAdvice takes its place.
-	refusalAdvice = "Nothing was changed. Before you alter the table, read " + manual.URL + "adopting.md " +
+	refusalAdvice = "Nothing was changed. Before you alter the table, read " + manual.MainDocs + "adopting.md " +
 		"to find a route that suits it. " + schema.AdoptionWarning + "."
 )
 
@@ -56,7 +56,7 @@ const (
 func withRefusalAdvice(text string) string {
 	return strings.NewReplacer(
 		"%', differences", "% ("+refusalAdvice+")', differences",
-		releasedHint, "See "+manual.URL+"adopting.md").Replace(rewordRefusal.Replace(text))
+		releasedHint, "See "+manual.MainDocs+"adopting.md").Replace(rewordRefusal.Replace(text))
 }
 
 // differentTableError shows the message that 00001_outbox.sql raises, without the text that goose

@@ -16,7 +16,7 @@ const refuseTable = `DO $$
 BEGIN
     IF pg_catalog.to_regclass('events.outbox') IS NOT NULL THEN
         RAISE EXCEPTION 'events.outbox exists already: read '
-            '` + manual.URL + "adopting.md" + ` first. If the table fits, '
+            '` + manual.MainDocs + "adopting.md" + ` first. If the table fits, '
             'replace this migration with the output of outbox migrate sql --format goose, which '
             'adopts it. ` + schema.AdoptionWarning + `';
     END IF;

@@ -53,7 +53,7 @@ func topicsWithout(topics []string, omitted ...marker) []string {
 func withoutMarkers(sql string) string { return markerLine.ReplaceAllString(sql, "") }
 
 const aboutTopics = "-- Each heading names the file of Outbox's source that explains the statements:\n" +
-	"-- " + manual.SourceURL + "db/schema\n"
+	"-- " + manual.Main + "db/schema\n"
 
 // schemaTopics returns the topics of db/schema.
 func schemaTopics() ([]string, error) { return readTopics(schema.Files) }

@@ -67,7 +67,7 @@ pinned=$(version_in_readme)
 [ -z "$(git tag)" ] || fail "it has made tags: $(git tag)"
 refuses '' 'nothing under the heading "Unreleased"'
 notes=$(tools/release-notes.sh "$pinned")
-files=https://$module/blob/main
+files=https://$module/blob/${pinned##*-}
 [ "$notes" = "- [a]($files/docs/roles.md#erasing), [b]($files/CHANGELOG.md#old) and [c](https://go.dev)" ] ||
 	fail "want only the release's section, with absolute links, as its notes: $notes"
 would_install latest | all_at "$(head_of_main)"
@@ -82,6 +82,7 @@ as_user go install "$module/cmd/outbox@$pinned"
 nothing_looked_up
 go version -m bin/outbox | built_from | without "$module/cmd/outbox" | all_at "$parent"
 as_user bin/outbox demo --for 1s > /dev/null
+[[ $(bin/outbox migrate roles --help) == *"$files/docs/roles.md"* ]] || fail "the help does not link to $files"
 schema=$(sed -En "s/^## $pinned - [0-9-]{10} \((schema [0-9]+)\)\$/\1/p" clone/CHANGELOG.md)
 [ "$(bin/outbox version | grep -v '^go ')" = "outbox $pinned"$'\n'"$schema" ] ||
 	fail "the changelog says \"$(head -1 clone/CHANGELOG.md)\", and the program: $(bin/outbox version)"

@@ -8,4 +8,5 @@ cd "$(dirname "$0")/.."
 
 notes=$(awk -v version="$1" '/^## / { inside = $2 == version; next } inside' CHANGELOG.md)
 [ -n "$notes" ] || fail "CHANGELOG.md has nothing under the heading \"$1\""
-sed -E -e 's|]\(#|](CHANGELOG.md#|g' -e "s|]\(([^):]+)\)|](https://$module/blob/main/\1)|g" <<< "$notes"
+revision=${1/#v0.0.0-??????????????-/} # a tag, or the commit of a pseudo-version
+sed -E -e 's|]\(#|](CHANGELOG.md#|g' -e "s|]\(([^):]+)\)|](https://$module/blob/$revision/\1)|g" <<< "$notes"

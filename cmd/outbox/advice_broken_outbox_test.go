@@ -50,25 +50,25 @@ type brokenOutbox struct {
 	received map[string]map[int64]bool // event ids by delivery
 }
 
-// release lists the types of each subscriber.
-type release map[string][]string
+// subscriptions lists the types of each subscriber.
+type subscriptions map[string][]string
 
 // refund is a type that needs quoting.
 const refund = "-Refund, it's $1"
 
 var (
-	firstRelease = release{
+	firstRelease = subscriptions{
 		"mail": {"Paid", "Bounced", "Jammed", "Refused", "VoucherIssued"}, "ledger": {"Paid", "Bounced", refund},
 		"-report": {"Paid"}, "-digest": {"Paid"}, "-audit": {"Audited"}, "-old name": {"Moved"},
 	}
-	runningRelease = release{
+	runningRelease = subscriptions{
 		"mail": {"Paid", "Bounced", "Jammed", "Refused"}, "ledger": {"Paid", "Bounced"},
 		"-report": {"Paid"}, "-digest": {"Paid"}, "-new name": {"Moved"},
 	}
-	canaryRelease = runningRelease.with(release{"mail": {"Voucher*"}, "ledger": {"VoucherUsed"}})
+	canaryRelease = runningRelease.with(subscriptions{"mail": {"Voucher*"}, "ledger": {"VoucherUsed"}})
 	// The canary's pattern covers the type that mail has dropped.
-	lastRelease = canaryRelease.with(release{"ledger": {refund}, "-audit": {"Audited"}, "-old name": {"Moved"}})
-	otherGroup  = release{"mail": {"Paid"}}
+	lastRelease = canaryRelease.with(subscriptions{"ledger": {refund}, "-audit": {"Audited"}, "-old name": {"Moved"}})
+	otherGroup  = subscriptions{"mail": {"Paid"}}
 
 	publishedTypes    = []string{"Paid", "Bounced", "Jammed", "Refused", "VoucherIssued", "VoucherUsed", refund, "Audited", "Moved"}
 	failingDeliveries = []string{"ledger Bounced", "mail Bounced", "mail Jammed"}
@@ -80,7 +80,7 @@ var (
 
 const eventsPerType = 2
 
-func (r release) with(other release) release {
+func (r subscriptions) with(other subscriptions) subscriptions {
 	both := maps.Clone(r)
 	for name, types := range other {
 		both[name] = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r[name], types))))
@@ -127,7 +127,7 @@ func newBrokenOutbox(t *testing.T, group string, hasOwnPoller bool) *brokenOutbo
 }
 
 // start runs a release, and waits until it is ready.
-func (b *brokenOutbox) start(group string, r release) (stop func()) {
+func (b *brokenOutbox) start(group string, r subscriptions) (stop func()) {
 	b.t.Helper()
 	worker, err := outbox.NewWorker(outbox.Config{DatabaseURL: b.db.URL, Group: group, Retry: outbox.Ladder(time.Hour), Log: zerolog.Nop()})
 	b.must(err)

@@ -19,10 +19,10 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/status"
 )
@@ -76,8 +76,8 @@ func TestOperatorsFindAWorker(t *testing.T) {
 	session := workers.Owners[0].PID
 	eventually(t, d.db, true, "SELECT starts_with(application_name, 'outbox/owner') FROM pg_stat_activity WHERE pid = $1", session)
 	d.observe(expectedTexts{
-		status:  []string{fmt.Sprintf("%s %d %s %d app: node 64/64 ok", host, owner.Process.Pid, cli.Version(), session), "mail 0/64 standby"},
-		console: []string{host + " ok app: node", fmt.Sprintf("pid %d %s %d 64 of 64", owner.Process.Pid, cli.Version(), session)},
+		status:  []string{fmt.Sprintf("%s %d %s %d app: node 64/64 ok", host, owner.Process.Pid, release.Version, session), "mail 0/64 standby"},
+		console: []string{host + " ok app: node", fmt.Sprintf("pid %d %s %d 64 of 64", owner.Process.Pid, release.Version, session)},
 		doctor:  []string{fmt.Sprintf("on %s (process %d, session %d)", host, owner.Process.Pid, session)},
 	})
 

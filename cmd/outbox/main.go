@@ -21,16 +21,11 @@ import (
 	"github.com/mattn/go-colorable"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
-	"github.com/outbox/outbox/internal/group/presence"
 	"github.com/outbox/outbox/sink/redis"
 )
 
-// version is set by release builds: -ldflags "-X main.version=v1.2.3".
-var version string
-
 func main() {
 	redis.Quiet()
-	presence.ReleaseVersion = version
 	colorable.EnableColorsStdout(nil) // Windows shows colours only on request.
 	ctx := signalContext(context.Background(), os.Stderr)
 	os.Exit(runCommandLine(ctx, os.Args[1:], os.Environ(), os.Stdin, os.Stdout, os.Stderr))

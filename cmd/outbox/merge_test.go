@@ -17,7 +17,7 @@ import (
 )
 
 // serve runs a release until it has no event left to attempt.
-func (b *brokenOutbox) serve(group string, r release) {
+func (b *brokenOutbox) serve(group string, r subscriptions) {
 	b.t.Helper()
 	stop := b.start(group, r)
 	b.eventually(func() error {
@@ -57,8 +57,8 @@ func (b *brokenOutbox) answer(line, question, answer string) {
 func TestStatusOffersNoRenameAcrossGroups(t *testing.T) {
 	t.Parallel()
 	b := newEmptyOutbox(t, "")
-	b.start("mail", release{"webhook": {"*"}})()
-	b.start("search", release{"webhook": {"*"}})
+	b.start("mail", subscriptions{"webhook": {"*"}})()
+	b.start("search", subscriptions{"webhook": {"*"}})
 	b.publishTypes("Paid")
 	b.observe(expectedTexts{all: []string{"Group mail is down", "!rename"}})
 }
@@ -66,18 +66,18 @@ func TestStatusOffersNoRenameAcrossGroups(t *testing.T) {
 func TestStatusAsksAboutARenameOnlyForOneNewSubscriber(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		next release
+		next subscriptions
 		want string
 	}{
-		"renamed, with a new type":    {release{"books": {"Paid", "Refund"}, "mail": {"Paid"}}, "subscriber rename shop/ledger shop/books"},
-		"a new wildcard":              {release{"audit": {"*"}, "mail": {"Paid"}}, "!rename"},
-		"another one changes types":   {release{"mail": {"Paid", "Signup"}}, "!rename"},
-		"two new ones share the type": {release{"audit": {"Paid"}, "books": {"Paid"}, "mail": {"Paid"}}, "!rename"},
+		"renamed, with a new type":    {subscriptions{"books": {"Paid", "Refund"}, "mail": {"Paid"}}, "subscriber rename shop/ledger shop/books"},
+		"a new wildcard":              {subscriptions{"audit": {"*"}, "mail": {"Paid"}}, "!rename"},
+		"another one changes types":   {subscriptions{"mail": {"Paid", "Signup"}}, "!rename"},
+		"two new ones share the type": {subscriptions{"audit": {"Paid"}, "books": {"Paid"}, "mail": {"Paid"}}, "!rename"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := newEmptyOutbox(t, "shop")
-			b.start("shop", release{"ledger": {"Paid"}, "mail": {"Paid"}})()
+			b.start("shop", subscriptions{"ledger": {"Paid"}, "mail": {"Paid"}})()
 			b.start("shop", tt.next)
 			advises(t, b.db, "status", "shop/ledger is missing", tt.want)
 		})
@@ -90,8 +90,8 @@ func TestGroupMergeSaysWhatCountsAsHandled(t *testing.T) {
 		t.Run(fmt.Sprintf("%q", names), func(t *testing.T) {
 			t.Parallel()
 			b := newEmptyOutbox(t, "other")
-			before := release{"mail": {"Paid", "Refused"}, "ledger": {"Paid"}, "audit": {"Audited"}}
-			after := release{"mail": {"Paid", "Refused", "Dropped"}, "ledger": {"Paid"}}
+			before := subscriptions{"mail": {"Paid", "Refused"}, "ledger": {"Paid"}, "audit": {"Audited"}}
+			after := subscriptions{"mail": {"Paid", "Refused", "Dropped"}, "ledger": {"Paid"}}
 			b.start(names[1], after)()
 			b.start(names[0], before.with(after))()
 			b.start(names[0], before)()
@@ -125,14 +125,14 @@ func TestGroupMergeSaysWhatCountsAsHandled(t *testing.T) {
 func TestSubscriberMergeSaysWhatCountsAsHandled(t *testing.T) {
 	t.Parallel()
 	b := newEmptyOutbox(t, "shop")
-	b.start("shop", release{"ledger": {"Paid"}, "books": {"Paid"}})()
+	b.start("shop", subscriptions{"ledger": {"Paid"}, "books": {"Paid"}})()
 	b.publishTypes("Paid", "Paid")
-	b.serve("shop", release{"ledger": {"Paid"}})
+	b.serve("shop", subscriptions{"ledger": {"Paid"}})
 	b.publishTypes("Paid")
 
 	b.answer("subscriber rename shop/ledger shop/books", "2 events", "y")
 	eventually(t, b.db, "shop/books", registeredNames)
-	b.serve("shop", release{"books": {"Paid"}})
+	b.serve("shop", subscriptions{"books": {"Paid"}})
 	if n := len(b.received["books Paid"]); n != 1 {
 		t.Errorf("books got %d events", n)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/status"
 	"github.com/outbox/outbox/cmd/outbox/internal/subscriber"
 	"github.com/outbox/outbox/cmd/outbox/internal/tail"
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 )
 
@@ -50,7 +51,7 @@ once, and in order per aggregate.`,
   outbox tail                   watch events as they are committed
   outbox status                 backlog, failures and workers
   outbox doctor                 diagnose problems`,
-		Version: cli.Version(),
+		Version: release.Version,
 	}
 
 	app.Attach(root)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lib/release"
 )
 
 const (
@@ -165,7 +166,7 @@ func TestRunToWebhook(t *testing.T) {
 		insert(t, db, 1)
 		select {
 		case got := <-verified:
-			if !strings.HasPrefix(got, "application/json") || !strings.HasSuffix(got, "outbox/"+cli.Version()) {
+			if !strings.HasPrefix(got, "application/json") || !strings.HasSuffix(got, "outbox/"+release.Version) {
 				t.Error(got)
 			}
 		case <-time.After(testTimeout):

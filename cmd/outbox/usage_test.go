@@ -17,6 +17,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/help"
 	"github.com/outbox/outbox/cmd/outbox/internal/run"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/migrations"
 )
@@ -326,10 +327,10 @@ func everyCommand(t *testing.T, do func(*cobra.Command)) {
 func TestVersion(t *testing.T) {
 	t.Parallel()
 	o := execute(t, "", nil, "version").succeeds(t)
-	if !strings.HasPrefix(o.stdout, "outbox "+cli.Version()+"\ngo     go1.") || !strings.Contains(o.stdout, fmt.Sprintf("\nschema %d\n", migrations.Latest)) {
+	if !strings.HasPrefix(o.stdout, "outbox "+release.Version+"\ngo     go1.") || !strings.Contains(o.stdout, fmt.Sprintf("\nschema %d\n", migrations.Latest)) {
 		t.Errorf("%q", o.stdout)
 	}
-	if o := execute(t, "", nil, "--version").succeeds(t); o.stdout != "outbox "+cli.Version()+"\n" {
+	if o := execute(t, "", nil, "--version").succeeds(t); o.stdout != "outbox "+release.Version+"\n" {
 		t.Errorf("%q", o.stdout)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -41,7 +42,7 @@ func newVersionCommand(app *cli.App) *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			info, _ := debug.ReadBuildInfo()
 			return app.Printf("outbox %s\ngo     %s %s/%s\nschema %d\n%s",
-				cli.Version(), runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest, otherVersions(info, goMod))
+				release.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH, migrations.Latest, otherVersions(info, goMod))
 		},
 	}
 }

@@ -5,16 +5,14 @@
 package presence
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime/debug"
-	"strings"
 	"time"
 
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -60,39 +58,14 @@ type Process struct {
 	Version string `json:"version"` // the version of Outbox
 }
 
-// ReleaseVersion is set by the main function of a release build, whose build information contains
-// no version.
-var ReleaseVersion string
-
-const modulePath = "github.com/outbox/outbox"
-
 // ThisProcess describes the running process. Fields that cannot be determined are left empty.
 func ThisProcess() Process {
-	p := Process{ID: os.Getpid(), Version: ReleaseVersion}
+	p := Process{ID: os.Getpid(), Version: release.Version}
 	p.Host, _ = os.Hostname()
 	if len(os.Args) > 0 {
 		p.Program = filepath.Base(os.Args[0])
 	}
-	info, ok := debug.ReadBuildInfo()
-	if ok && p.Version == "" {
-		p.Version = versionIn(info)
-	}
 	return p
-}
-
-// versionIn returns the version of Outbox in a build. That is the main module's version for the
-// CLI, and the dependency's version for a service.
-func versionIn(info *debug.BuildInfo) string {
-	module := &debug.Module{}
-	for _, dependency := range info.Deps {
-		if dependency.Path == modulePath {
-			module = cmp.Or(dependency.Replace, dependency)
-		}
-	}
-	if strings.HasPrefix(info.Main.Path+"/", modulePath+"/") {
-		module = &info.Main
-	}
-	return cmp.Or(strings.Trim(module.Version, "()"), "devel")
 }
 
 // Read returns the reports of the running workers and the last runs, the newest first. It returns

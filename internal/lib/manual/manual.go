@@ -2,17 +2,41 @@
 // have no copy of the repository.
 package manual
 
-import "regexp"
+import (
+	"regexp"
+	"strings"
 
-// URL is the folder of the pages. Append a page's file name, and an anchor if there is one.
+	"github.com/outbox/outbox/internal/lib/release"
+)
+
+const files = "https://github.com/outbox/outbox/blob/"
+
+// URL is the folder of this release's pages. Append a page's file name, and an anchor if there is
+// one.
 //
 // Put no punctuation directly after the result, because terminals would make it part of the link.
 // If callers can append to a message, as they can to an error, end it with words instead of a URL.
-const URL = SourceURL + "docs/"
+var URL = files + revisionOf(release.Version) + "/docs/"
 
-// SourceURL is the top folder of the repository, for files that are not pages.
-const SourceURL = "https://github.com/outbox/outbox/blob/main/"
+// These folders of the branch main are for the SQL that users store as a migration, which must be
+// the same whichever release has printed it.
+const (
+	Main     = files + "main/"
+	MainDocs = Main + "docs/"
+)
 
 // Link matches the URL of a page, with its anchor. The length is bounded, because displays keep a
 // link whole, and a user's text can imitate one.
 var Link = regexp.MustCompile(regexp.QuoteMeta(URL) + `[\w/-]{1,40}\.md(?:#[\w-]{1,60})?`)
+
+// revisionOf returns the commit or the tag that a version names. A build with changes has neither.
+func revisionOf(version string) string {
+	commit := regexp.MustCompile(`(?:^|\d{14}-|-\d+-g)([0-9a-f]{7,40})$`).FindStringSubmatch(version)
+	switch {
+	case commit != nil:
+		return commit[1]
+	case strings.HasPrefix(version, "v") && !strings.HasSuffix(version, "dirty"):
+		return version
+	}
+	return "main"
+}

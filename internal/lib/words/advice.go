@@ -11,5 +11,5 @@ const HowToIgnoreAType = "subscribe a handler that returns nil, " +
 	"or add `--sink ignored=discard --sink-types ignored=TYPE` to `outbox run`"
 
 // GrantsAdvice follows a message about a missing privilege.
-const GrantsAdvice = "`outbox migrate roles` prints the basic grants; see " +
+var GrantsAdvice = "`outbox migrate roles` prints the basic grants; see " +
 	manual.URL + "roles.md for what each role needs"

@@ -154,7 +154,7 @@ func restartRemedies(worker Session) []Remedy {
 	}
 }
 
-const crashNote = " If it keeps crashing, see " +
+var crashNote = " If it keeps crashing, see " +
 	"“The service crashes at each start” in " + manual.URL + "operations.md for what to do."
 
 // downProblem reports a group that has no active worker. It deliberately suggests no command that

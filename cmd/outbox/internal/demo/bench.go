@@ -20,6 +20,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lab/measure"
 	"github.com/outbox/outbox/internal/lab/measure/report"
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/internal/pg/errtext"
 )
 
@@ -105,7 +106,7 @@ func measureServer(
 	if err := server.CheckPrivileges(ctx); err != nil {
 		return r, err
 	}
-	r.Environment, err = server.Environment(ctx, cli.Version())
+	r.Environment, err = server.Environment(ctx, release.Version)
 	if err != nil {
 		return r, err
 	}

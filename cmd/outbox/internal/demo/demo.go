@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/cmd/outbox/internal/httpserve"
 	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/lib/release"
 )
 
 // NewCommand returns `outbox demo`.
@@ -72,7 +73,7 @@ The demo starts a temporary PostgreSQL, and removes it at the end.`,
 
 // serveConsole serves the console of the demo until ctx ends.
 func serveConsole(ctx context.Context, app *cli.App, pool *pgxpool.Pool) error {
-	c, err := console.New(console.Config{DB: pool, Actions: true, Label: "demo", Version: cli.Version()})
+	c, err := console.New(console.Config{DB: pool, Actions: true, Label: "demo", Version: release.Version})
 	if err != nil {
 		return err
 	}

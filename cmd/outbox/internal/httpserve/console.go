@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
 	"github.com/outbox/outbox/console"
+	"github.com/outbox/outbox/internal/lib/release"
 )
 
 // DefaultConsoleAddress is where `outbox console` and the demo listen by default.
@@ -125,7 +126,7 @@ func OpenConsole(
 		Actions:  f.actions,
 		Payloads: console.Payloads(f.payloads.Value),
 		Label:    f.label,
-		Version:  cli.Version(),
+		Version:  release.Version,
 		Log:      log,
 	})
 	if err != nil {

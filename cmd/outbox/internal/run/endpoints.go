@@ -11,8 +11,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/cmd/outbox/internal/httpserve"
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/metrics"
 )
 
@@ -31,7 +31,7 @@ func newEndpoints(worker *outbox.Worker, m *metrics.Metrics, console http.Handle
 	build := prometheus.GaugeOpts{
 		Name:        "outbox_build_info",
 		Help:        "1; its label has the version.",
-		ConstLabels: prometheus.Labels{"version": cli.Version()},
+		ConstLabels: prometheus.Labels{"version": release.Version},
 	}
 	registry.MustRegister(m, prometheus.NewGaugeFunc(build, func() float64 { return 1 }), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -16,6 +16,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/httpserve"
 	"github.com/outbox/outbox/cmd/outbox/internal/sinks"
 	"github.com/outbox/outbox/cmd/outbox/internal/telemetry"
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/metrics"
 )
 
@@ -92,7 +93,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 	var tracing bool
 	config.Log = config.Log.Hook(zerolog.HookFunc(func(line *zerolog.Event, _ zerolog.Level, message string) {
 		if message == "ready" {
-			line.Str("version", cli.Version()).
+			line.Str("version", release.Version).
 				Str("sink", sinks.Describe(opened)).
 				Bool("signed", sinks.AllSigned(opened)).
 				Str("server", target.Server()).

@@ -8,7 +8,7 @@ import (
 	"github.com/outbox/outbox/internal/lib/manual"
 )
 
-const link = manual.URL + "operations.md#backlog-grows"
+var link = manual.URL + "operations.md#backlog-grows"
 
 func TestWrapKeepsLink(t *testing.T) {
 	t.Parallel()

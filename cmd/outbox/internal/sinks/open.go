@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/kafka"
@@ -185,7 +186,7 @@ func commonOptions(app *cli.App, f *Flags, worker outbox.Config, database string
 		}
 	}
 
-	o.Webhook.Version = cli.Version()
+	o.Webhook.Version = release.Version
 	o.Webhook.Structured = f.format.Value == "structured"
 	o.Webhook.Timeout = worker.HandlerTimeout
 	o.Webhook.Concurrency = worker.Concurrency

@@ -11,7 +11,7 @@ import (
 
 func TestLongProblemKeepsLink(t *testing.T) {
 	t.Parallel()
-	const link = manual.URL + "operations.md#backlog-grows"
+	link := manual.URL + "operations.md#backlog-grows"
 	long := strings.Repeat("x", 2000)
 	got := problemText(screen.Screen{Width: 60}, status.Problem{Text: long + " " + link + " " + long})
 	if !strings.Contains(got, "\n  "+link+"\n") || len(got) > len(long) {

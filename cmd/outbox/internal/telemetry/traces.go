@@ -18,8 +18,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/outbox/outbox"
-	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/release"
 	"github.com/outbox/outbox/internal/lib/spans"
 	"github.com/outbox/outbox/tracing"
 )
@@ -61,7 +61,7 @@ func Open(ctx context.Context, environment map[string]string, notify func(change
 		return nil
 	}
 	attributes, err := resource.New(ctx,
-		resource.WithAttributes(semconv.ServiceName("outbox"), semconv.ServiceVersion(cli.Version())),
+		resource.WithAttributes(semconv.ServiceName("outbox"), semconv.ServiceVersion(release.Version)),
 		resource.WithTelemetrySDK(), resource.WithHost(), resource.WithFromEnv())
 	if err != nil { // The valid attributes remain.
 		errorSink.Handle(err)
