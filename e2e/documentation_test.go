@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/documented"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -67,6 +68,7 @@ var PaymentSucceeded = outbox.Define[Payment]("PaymentSucceeded", "subscription"
 // Queries and AddLedgerEntryParams stand in for the output of sqlc.
 type Queries interface {
 	WithTx(pgx.Tx) Queries
+	MarkPaid(context.Context, int64) error
 	AddLedgerEntry(context.Context, AddLedgerEntryParams) error
 }
 
@@ -156,12 +158,26 @@ func TestDocumentedCode(t *testing.T) {
 	}
 }
 
+// The page shows the example's configuration, with which the Makefile runs sqlc.
+func TestDocumentedSqlcConfiguration(t *testing.T) {
+	t.Parallel()
+	shown := documented.Code(t, "../docs/publishing.md")["Add Outbox to your service"]["yaml"]
+	want := documented.Read(t, "../examples/adopting/sqlc.yaml")
+	if shown != want {
+		t.Errorf("the page shows:\n%s\nbut the example has:\n%s", shown, want)
+	}
+}
+
 // exampleSources returns the Go files of the programs in examples/ as one single-spaced text.
 func exampleSources(t *testing.T) string {
 	t.Helper()
-	paths, err := filepath.Glob("../examples/*/*.go")
-	if err != nil {
-		t.Fatal(err)
+	var paths []string
+	for _, pattern := range []string{"../examples/*/*.go", "../examples/internal/recipes/*.go"} {
+		found, err := filepath.Glob(pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		paths = append(paths, found...)
 	}
 	var sources strings.Builder
 	for _, path := range paths {
