@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -47,6 +48,7 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	files["db/migrations/00002_outbox.sql"] = script
+	files["db/migrations/00003_audit.sql"] = "-- +goose Up\n" + audit.SQL()
 
 	folder := t.TempDir()
 	if err := os.CopyFS(folder, os.DirFS("testdata/shop")); err != nil {
@@ -63,7 +65,7 @@ func TestPage(t *testing.T) {
 	}
 	args := append([]string{"test", "-count=1", "-v"}, sources...)
 	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
-	if n := strings.Count(string(out), "--- PASS"); err != nil || n != 4 {
+	if n := strings.Count(string(out), "--- PASS"); err != nil || n != 5 {
 		t.Errorf("%d tests passed, %v:\n%s", n, err, out)
 	}
 }
