@@ -72,16 +72,17 @@ func TestDocumentedFlags(t *testing.T) {
 	}
 }
 
+// pagesOfTasks lists the pages whose subsections are unrelated tasks.
+var pagesOfTasks = []string{"docs/operations.md", "docs/production.md", "docs/recovery.md", "docs/retention.md"}
+
 // printedSteps returns each line for the shell and each block of SQL of a page, by heading. A
-// subsection belongs to its section. The runbook's special cases are unrelated incidents, so each
-// of them is a section of its own.
+// subsection belongs to its section, except in [pagesOfTasks].
 func printedSteps(t *testing.T, page string) map[string][]string {
 	t.Helper()
 	steps := map[string][]string{}
 	sections := manualPage(t, page)
-	if page == "docs/operations.md" || page == "docs/recovery.md" {
-		common, special, _ := strings.Cut(sections, "\n## Special cases\n")
-		sections = common + strings.ReplaceAll(special, "\n### ", "\n## ")
+	if slices.Contains(pagesOfTasks, page) {
+		sections = strings.ReplaceAll(sections, "\n### ", "\n## ")
 	}
 	for section := range strings.SplitSeq(strings.TrimPrefix(sections, "# "), "\n## ") {
 		heading, text, _ := strings.Cut(section, "\n")

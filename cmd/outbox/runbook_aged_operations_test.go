@@ -185,10 +185,22 @@ var agedOperations = agedDrills{
 		a.expectListed(commandOfAlert(t, "OutboxDeadLetters"), newestDeadLetter)
 		a.expectListed(a.take("list"), newestDeadLetter)
 		a.do("show", sampleMessage)
-		a.do("discard")
-		a.do("retry") // The other subscribers' dead letters have other causes.
+		a.do("--wait")
+		a.expectDelivered(eventsBySubscriber{agedAnalytics: "id = 4711"})
+		a.do("--error-contains") // The other subscribers' dead letters have other causes.
 		a.expectDelivered(eventsBySubscriber{agedAnalytics: deadForAnalytics + " AND id <> 4711"})
 		a.expectDead(agedDeadLetters - 4000)
+	},
+	"Discard a dead letter": func(_ *testing.T, a *agedDrill) {
+		a.services.start()
+		a.asOperator()
+		a.do("discard")
+		a.expectDelivered(nil)
+		a.expectDead(agedDeadLetters - 1)
+	},
+	"Query failures in SQL": func(_ *testing.T, a *agedDrill) {
+		a.asOperator()
+		a.psql(a.take("outbox_failures"), fmt.Sprintf("(%d rows)", agedDeadLetters))
 	},
 	"Scheduled events are overdue": func(t *testing.T, a *agedDrill) {
 		a.db.Exec(t, `SELECT events.schedule('remind-' || i, now() + interval '1 day', 'order', i, 'PaymentDue', '{}')
@@ -214,28 +226,6 @@ var agedOperations = agedDrills{
 		a.shell(a.quoted("operations.md", "outbox events retry --state retrying --type InvoicePaid"))
 		a.expectDelivered(forEverySubscriber(isNew))
 		a.expectDead(agedDeadLetters)
-	},
-}
-
-var agedDeadLetterPage = agedDrills{
-	"Find and retry a dead letter": func(_ *testing.T, a *agedDrill) {
-		a.services.start()
-		a.asOperator()
-		a.expectListed(a.take("list"), newestDeadLetter)
-		a.do("show", sampleMessage)
-		a.do("retry")
-		a.expectDelivered(eventsBySubscriber{agedAnalytics: "id = 4711"})
-	},
-	"Discard a dead letter": func(_ *testing.T, a *agedDrill) {
-		a.services.start()
-		a.asOperator()
-		a.do("discard")
-		a.expectDelivered(nil)
-		a.expectDead(agedDeadLetters - 1)
-	},
-	"Query failures in SQL": func(_ *testing.T, a *agedDrill) {
-		a.asOperator()
-		a.psql(a.take("outbox_failures"), fmt.Sprintf("(%d rows)", agedDeadLetters))
 	},
 }
 

@@ -28,10 +28,9 @@ func TestAgedOutbox(t *testing.T) {
 	template := buildAgedOutbox(t)
 	begin := func(t *testing.T) *walkthrough { return walkthroughOn(t, pgtest.Copy(t, template)) }
 	for page, drills := range map[string]agedDrills{
-		"operations.md":   agedOperations,
-		"dead-letters.md": agedDeadLetterPage,
-		"recovery.md":     agedRecovery,
-		"adopting.md":     agedAdoption,
+		"operations.md": agedOperations,
+		"recovery.md":   agedRecovery,
+		"adopting.md":   agedAdoption,
 	} {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()
@@ -271,7 +270,7 @@ func (a *agedDrill) quoted(page, code string) string {
 // expectException checks that the exceptions to exactly-once delivery link to a section.
 func (a *agedDrill) expectException(link string) {
 	a.t.Helper()
-	if !strings.Contains(manualPage(a.t, "docs/exactly-once.md"), "("+link+")") {
-		a.t.Errorf("%s can book a payment again, but exactly-once.md does not list it", link)
+	if !strings.Contains(manualPage(a.t, "docs/handlers.md"), "("+link+")") {
+		a.t.Errorf("%s can book a payment again, but handlers.md does not list it", link)
 	}
 }

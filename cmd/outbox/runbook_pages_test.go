@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -19,36 +20,49 @@ import (
 
 func TestDocumentedDeadLetters(t *testing.T) {
 	t.Parallel()
-	const page = "docs/dead-letters.md"
-	walkThrough(t, printedSteps(t, page), map[string]func(*testing.T, *walkthrough){
-		"Find and retry a dead letter": func(t *testing.T, w *walkthrough) {
-			analytics, _ := w.failing(422, "--group", "billing")
-			w.asOperator()
-			w.eventuallyShows(w.take("list"), sampleDeadList)
-			w.eventuallyShows(w.take("show"), sampleDeadLetter)
-			analytics.status.Store(200)
-			w.doAndCompare("retry", "retrying 1 event\n1 of 1 delivered")
-			analytics.gets(t, "1")
-		},
-		"Discard a dead letter": func(t *testing.T, w *walkthrough) {
-			w.failing(422, "--group", "billing")
-			w.asOperator()
-			w.doAndCompare("discard", "discarded 1 dead letter; the copy is in discarded.ndjson")
-			w.settled(0)
-		},
-		"Query failures in SQL": func(t *testing.T, w *walkthrough) {
-			analytics, _ := w.failing(422, "--group", "billing")
-			analytics.status.Store(500)
-			w.publish(2) // a retry, which the query leaves out
-			w.settled(2)
-			w.asOperator()
-			w.psql(w.take("outbox_failures"), "4711", "billing/analytics", " 10 | 422 "+sampleMessage, "(1 row)")
-			w.psql("SELECT id, retry_count, last_error FROM events.outbox WHERE published_at IS NULL AND retry_count >= 10",
-				"4711", " 10 | 422 "+sampleMessage, "(1 row)")
-			w.psql("SELECT id, retry_count, last_error FROM events.outbox WHERE published_at IS NULL AND retry_count < 10",
-				"4712", " 1 | 500 "+sampleMessage, "(1 row)")
-		},
-	})
+	steps := printedSteps(t, "docs/operations.md")
+	maps.DeleteFunc(steps, func(heading string, _ []string) bool { return deadLetterScenes[heading] == nil })
+	walkThrough(t, steps, deadLetterScenes)
+}
+
+// deadLetterScenes follows the runbook's sections about dead letters.
+var deadLetterScenes = map[string]func(*testing.T, *walkthrough){
+	"Dead letters": func(t *testing.T, w *walkthrough) {
+		analytics, worker := w.failing(422, "--group", "billing")
+		w.asOperator()
+		w.eventuallyShows(w.take("list"), sampleDeadList)
+		w.eventuallyShows(w.take("show"), sampleDeadLetter)
+		analytics.status.Store(200)
+		w.doAndCompare("retry", "retrying 1 event\n1 of 1 delivered")
+		analytics.gets(t, "1")
+
+		analytics.status.Store(422)
+		w.publish(2)
+		w.settled(1)
+		w.stop(worker)
+		// The second rejection need not be final yet.
+		w.db.Exec(t, "UPDATE events.outbox_owed SET next_retry_at = 'infinity'")
+		w.do("--error-contains")
+		eventually(t, w.db, "4712 t", "SELECT string_agg(concat(id, ' ', isfinite(next_retry_at)), ',') FROM events.outbox_failures")
+	},
+	"Discard a dead letter": func(t *testing.T, w *walkthrough) {
+		w.failing(422, "--group", "billing")
+		w.asOperator()
+		w.doAndCompare("discard", "discarded 1 dead letter; the copy is in discarded.ndjson")
+		w.settled(0)
+	},
+	"Query failures in SQL": func(t *testing.T, w *walkthrough) {
+		analytics, _ := w.failing(422, "--group", "billing")
+		analytics.status.Store(500)
+		w.publish(2) // a retry, which the query leaves out
+		w.settled(2)
+		w.asOperator()
+		w.psql(w.take("outbox_failures"), "4711", "billing/analytics", " 10 | 422 "+sampleMessage, "(1 row)")
+		w.psql("SELECT id, retry_count, last_error FROM events.outbox WHERE published_at IS NULL AND retry_count >= 10",
+			"4711", " 10 | 422 "+sampleMessage, "(1 row)")
+		w.psql("SELECT id, retry_count, last_error FROM events.outbox WHERE published_at IS NULL AND retry_count < 10",
+			"4712", " 1 | 500 "+sampleMessage, "(1 row)")
+	},
 }
 
 // TestDocumentedRetryInScript checks the exit codes that the help of `outbox dead retry` lists.
@@ -101,7 +115,7 @@ func TestDocumentedRetention(t *testing.T) {
 			w.db.Exec(t, backdate)
 			w.doAndCompare("archive", "deleted 1 event")
 		},
-		"Special cases": func(t *testing.T, w *walkthrough) {
+		"Deleting rows": func(t *testing.T, w *walkthrough) {
 			analytics, _ := w.failing(422, "--group", "billing")
 			analytics.status.Store(200)
 			w.publish(2)
@@ -114,14 +128,10 @@ func TestDocumentedRetention(t *testing.T) {
 			w.db.Exec(t, "SELECT events.publish('customer', 42, 'CustomerMoved', '{}') FROM generate_series(1, 2)")
 			w.doAndCompare("erase", sampleErasure)
 			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox")
+		},
+		"Statistics": func(_ *testing.T, w *walkthrough) {
 			w.psql(w.take("outbox_drop_statistics"))
 		},
-	})
-}
-
-func TestDocumentedAudit(t *testing.T) {
-	t.Parallel()
-	walkThrough(t, printedSteps(t, "docs/audit.md"), map[string]func(*testing.T, *walkthrough){
 		"Keep an audit": func(t *testing.T, w *walkthrough) {
 			w.fill("https://example.com", newEndpoint(t, 200).url)
 			w.publish(1)

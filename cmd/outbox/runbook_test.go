@@ -21,7 +21,11 @@ import (
 func TestDocumentedRunbook(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	walkThrough(t, printedSteps(t, "docs/operations.md"), map[string]func(*testing.T, *walkthrough){
+	steps := printedSteps(t, "docs/operations.md")
+	for heading := range deadLetterScenes {
+		delete(steps, heading) // TestDocumentedDeadLetters follows these.
+	}
+	walkThrough(t, steps, map[string]func(*testing.T, *walkthrough){
 		"Operations": func(t *testing.T, w *walkthrough) {
 			worker := w.twoSinks(newEndpoint(t, 500), "--admin-addr", "127.0.0.1:0")
 			w.fill("localhost:9090", regexp.MustCompile(`"address":"([^"]+)"`).FindStringSubmatch(worker.stderr.String())[1])
@@ -150,8 +154,14 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.fill("billing/totals", "billing/analytics")
 			w.do("pause")
 			w.publish(2)
-			w.do("replay", "gets 1 event")
+			replay := w.take("replay")
+			w.shell(replay, "gets 1 event")
+			w.shell(replay, "gets 1 event") // The page says that a repetition queues no event twice.
+			// A killed worker has left the receipt of an event that it had not marked.
+			w.db.Exec(t, "SELECT events.outbox_complete(4712, 'billing/analytics')")
+			eventually(t, w.db, 1, "SELECT count(*) FROM events.outbox_receipt")
 			w.do("TRUNCATE")
+			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox_receipt")
 			w.do("resume")
 			analytics.gets(t, "1 1 2")
 		},
@@ -209,20 +219,6 @@ func TestDocumentedRunbook(t *testing.T) {
 			w.asOperator()
 			w.psql(w.take("pg_stat_activity"), w.culprit("BEGIN"))
 		},
-		"Dead letters": func(t *testing.T, w *walkthrough) {
-			_, worker := w.failing(422, "--group", "billing")
-			w.publish(2)
-			w.settled(2)
-			w.stop(worker)
-			// The second rejection in a row need not be final yet.
-			w.db.Exec(t, "UPDATE events.outbox_owed SET next_retry_at = 'infinity'")
-			w.asOperator()
-			w.do("list", "4711", "4712")
-			w.do("show", "no such invoice")
-			w.do("discard")
-			w.do("retry")
-			eventually(t, w.db, "4712 t", "SELECT string_agg(concat(id, ' ', isfinite(next_retry_at)), ',') FROM events.outbox_failures")
-		},
 		"Scheduled events are overdue": func(t *testing.T, w *walkthrough) {
 			w.db.Exec(t, "SELECT events.schedule('remind-42', now(), 'order', 42, 'PaymentDue', '{}')")
 			w.db.Exec(t, "UPDATE events.outbox_scheduled SET due_at = now() - interval '1 hour'")
@@ -266,7 +262,9 @@ func TestDocumentedSymptoms(t *testing.T) {
 
 func TestDocumentedDeployment(t *testing.T) {
 	t.Parallel()
-	walkThrough(t, printedSteps(t, "docs/deployment.md"), map[string]func(*testing.T, *walkthrough){
+	steps := printedSteps(t, "docs/production.md")
+	delete(steps, "In the database") // Its roles have fixed names, and other tests share the server.
+	walkThrough(t, steps, map[string]func(*testing.T, *walkthrough){
 		"The binary": func(t *testing.T, w *walkthrough) {
 			to := newEndpoint(t, 200)
 			w.fill("https://example.com", to.url)
