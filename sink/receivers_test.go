@@ -76,7 +76,7 @@ var receivers = map[string]struct{ file, program string }{
 func TestReceivers(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()
-	code := documented.Code(t, "../docs/consumers.md")
+	code := documented.Code(t, "../docs/brokers.md")
 	for language, receiver := range receivers {
 		t.Run("in "+language, func(t *testing.T) {
 			t.Parallel()

@@ -67,12 +67,12 @@ func buildConsumers(t *testing.T) string {
 	return program
 }
 
-// TestConsumers runs the examples of docs/consumers.md one after another, each as another service.
+// TestConsumers runs the examples of docs/brokers.md one after another, each as another service.
 // Each reads all events from the beginning. It prints only those that no earlier one has handled.
 func TestConsumers(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Kafka)
 	t.Parallel()
-	code := documented.Code(t, "../../docs/consumers.md")
+	code := documented.Code(t, "../../docs/brokers.md")
 	createRedisGroup := documented.Code(t, "../../examples/README.md")["Consumers"][""] // the last command
 	program := buildConsumers(t)
 	for name, start := range Brokers {

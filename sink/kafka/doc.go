@@ -8,7 +8,8 @@
 //
 // A sink has one Kafka client, with up to two connections to each broker and one to each address in
 // the URL. It waits for all in-sync replicas (acks=all). A running sink notices new partitions
-// within 5 s, and each key moves at most once.
+// within 5 s, and each key moves at most once. With ?create=true, the brokers create missing topics
+// if auto.create.topics.enable is on.
 //
 // A record's timestamp is the time when the event occurred. Kafka measures retention from it, so an
 // event that is older than half the topic's retention gets the time of sending instead. With
@@ -39,8 +40,10 @@
 //
 // # Dry run
 //
-// The guide lists [what a dry run checks]. Each broker must respond at the address that it
-// advertises.
+// A dry run fails if the topic's name is invalid or matches no topic, if the user may write to none
+// of the matching topics, if all of them are compacted, or if the brokers refuse a producer id.
+// Each broker must respond at the address that it advertises. The guide lists
+// [what a dry run does not check].
 //
 // # Receiving
 //
@@ -54,7 +57,7 @@
 //   - If retention deletes unread records, it logs entries_missed when the partition's next record
 //     arrives.
 //
-// The guide says [which losses the inbox can detect].
+// The inbox cannot detect a loss from compaction, or in a partition that its group has never read.
 //
 // Kafka does not list a topic on which the user has no permission at all. With a placeholder in the
 // URL, the inbox therefore warns of such a topic when it loses the permission, but not after a
@@ -78,7 +81,6 @@
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 // [ambiguous failure]: https://github.com/outbox/outbox/blob/main/docs/failures.md#ambiguous-failures
 // [size limits]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#a-message-is-too-large
-// [what a dry run checks]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
-// [which losses the inbox can detect]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#receive
+// [what a dry run does not check]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
 // [privileges]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#privileges
 package kafka

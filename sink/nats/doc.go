@@ -14,7 +14,10 @@
 // The stream that ?create=true creates has a duplicate window of 10 minutes, or the server's
 // default if the server does not allow 10 minutes.
 //
-// The guide says [which repeats the stream keeps], and how to move a subject to another stream.
+// The guide says [which repeats the stream keeps].
+//
+// Stop the workers while you move one sink's subject into another sink's stream, because they cache
+// for 10 s which streams store their subjects.
 //
 // # Failures
 //
@@ -26,7 +29,9 @@
 //
 // # Dry run
 //
-// The guide lists [what a dry run checks].
+// A dry run fails if JetStream is off, if the subject has an empty part, or if the user may not
+// receive replies. It also fails if the stream is missing, is sealed or has no_ack. The guide lists
+// [what a dry run does not check].
 //
 // # Receiving
 //
@@ -36,7 +41,8 @@
 // The inbox can also read work-queue streams. It percent-decodes the attributes of messages from
 // producers other than Outbox. Before NATS 2.11, all inbox processes read the same events, so one
 // process is enough. The inbox logs entries_missed if the stream's limits have removed unread
-// messages. The guide says [which losses the inbox can detect].
+// messages. To detect that, it needs a stream with limits retention and a single subject pattern,
+// all of which the inbox reads.
 //
 // # Further privileges
 //
@@ -45,7 +51,6 @@
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 // [which repeats the stream keeps]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#nats
 // [size limits]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#a-message-is-too-large
-// [what a dry run checks]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
-// [which losses the inbox can detect]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#receive
+// [what a dry run does not check]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
 // [privileges]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#privileges
 package nats

@@ -9,13 +9,16 @@
 // Only the events of one destination wait if no queue is bound, a queue is full, or the routing key
 // is forbidden. The error "takes no messages now" means that the broker's disk or memory is full.
 //
-// The guide explains the duplicates that [a full queue] with reject-publish causes.
+// The guide explains the duplicates that [a full queue] with reject-publish causes. The sink
+// retries only one message per routing key, with pauses that grow to a minute.
 //
 // The guide lists the [size limits] above which an event becomes a dead letter.
 //
 // # Dry run
 //
-// The guide lists [what a dry run checks].
+// A dry run fails if the exchange is missing, or the queue that you address through the default
+// exchange. It also fails if the routing key or ?max-bytes= would make every event fail. The guide
+// lists [what a dry run does not check].
 //
 // # Receiving
 //
@@ -35,7 +38,11 @@
 //
 // If the virtual host creates quorum queues by default, the sink (with ?create=true) and the inbox
 // declare their queues with x-single-active-consumer and an x-delivery-limit of 2147483647. They
-// never change an existing queue. The guide has the steps to [change the arguments of a queue].
+// never change an existing queue. To change a queue's arguments:
+//
+//  1. Stop the sending worker, and let the inbox empty the queue.
+//  2. Delete the queue.
+//  3. Start the inbox, and then the sending worker.
 //
 // # Further privileges
 //
@@ -44,7 +51,6 @@
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 // [a full queue]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#rabbitmq
 // [size limits]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#a-message-is-too-large
-// [what a dry run checks]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
-// [change the arguments of a queue]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#rabbitmq
+// [what a dry run does not check]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
 // [privileges]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#privileges
 package rabbitmq

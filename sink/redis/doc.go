@@ -16,7 +16,10 @@
 //
 // # Dry run
 //
-// The guide lists [what a dry run checks]. Each primary must respond at its announced address.
+// A dry run fails if the server is a replica, is out of memory, can evict streams or has too few
+// replicas. It also fails if a required command is forbidden, if ?stream= is empty, or if the
+// stream's key is forbidden or is not a stream. Each primary must respond at its announced address.
+// The guide lists [what a dry run does not check].
 //
 // # Receiving
 //
@@ -34,6 +37,6 @@
 //
 // [the guide to brokers]: https://github.com/outbox/outbox/blob/main/docs/brokers.md
 // [size limits]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#a-message-is-too-large
-// [what a dry run checks]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
+// [what a dry run does not check]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#dry-run
 // [privileges]: https://github.com/outbox/outbox/blob/main/docs/brokers.md#privileges
 package redis

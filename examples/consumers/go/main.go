@@ -36,7 +36,7 @@ func main() {
 	}
 }
 
-// handle handles each event once: docs/consumers.md has the table.
+// handle handles each event once: docs/brokers.md has the table.
 func handle(ctx context.Context, id, eventType string, data []byte) error {
 	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 		added, err := tx.Exec(ctx, "INSERT INTO seen (id) VALUES ($1) ON CONFLICT DO NOTHING", id)
