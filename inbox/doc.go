@@ -52,8 +52,17 @@
 //
 // # How failures are classified
 //
-// An event is refused if no retry could ever store it. The manual lists the
-// [reasons for a refusal]. A number that is too large for jsonb is another one.
+// An event is refused if no retry could ever store it, for one of these reasons:
+//
+//   - The message is not a CloudEvent, or is compressed.
+//   - The id, source or type is missing, or the time is invalid.
+//   - The data is declared as JSON or base64, but cannot be decoded.
+//   - The data is in a field with the wrong name, such as Data or payload.
+//   - An attribute has two values, a JSON object has a duplicate field, or both data and
+//     data_base64 are present.
+//   - An attribute or the JSON data contains a NUL, invalid UTF-8, or half of a surrogate pair.
+//   - The database's encoding cannot represent a character, such as € in LATIN1.
+//   - A number is too large for jsonb, or the event exceeds one of the [limits].
 //
 // A refused event does not block others. [Inbox.ServeHTTP] responds with 422, which the sender's
 // webhook turns into a dead letter. [Inbox.Consume] cannot notify the sender, so it keeps the whole
@@ -114,11 +123,18 @@
 // dead letter. The sink notices another group's new subscription within a second after that group's
 // new version has taken over.
 //
-// The manual describes the attributes and the data of [a forwarded event]. The binary format limits
-// the number and size of forwarded attributes (see the [limits]). The structured format does not.
+// A forwarded event has the forwarding service's source. If the sender set no aggregatetype, the
+// sender's source is forwarded as that attribute. Otherwise it is lost, and every event from Outbox
+// has an aggregatetype.
+//
+// A forwarded event keeps its aggregate key, its dataschema and its extensions. The binary format
+// limits their number and size (see the [limits]). The structured format does not. If the original
+// subject, datacontenttype or aggregatekey differs from what Outbox sends, it is forwarded as
+// receivedsubject, receivedcontenttype or receivedaggregatekey.
+//
+// Text is forwarded as a JSON string. Binary data is forwarded as the body, with its original
+// content type, or as data_base64 in the structured format.
 //
 // [limits]: https://github.com/outbox/outbox/blob/main/docs/limits.md#sending-and-receiving
-// [reasons for a refusal]: https://github.com/outbox/outbox/blob/main/docs/inbox.md#what-is-refused
 // [where each attribute is stored]: https://github.com/outbox/outbox/blob/main/docs/inbox.md#what-is-kept
-// [a forwarded event]: https://github.com/outbox/outbox/blob/main/docs/inbox.md#forwarding-received-events
 package inbox

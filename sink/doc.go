@@ -46,6 +46,10 @@
 // Parse succeeds even if the broker is down. Use [Checker] to test the connection at startup, and
 // [Closer] to disconnect after the worker has stopped.
 //
+// During a shutdown, the worker waits for as long as the broker keeps confirming events. It gives
+// up after a second without a confirmation. The unconfirmed events are sent again later, so they
+// can arrive twice.
+//
 // # How failures are classified
 //
 // An event that uses up its attempts becomes a dead letter, and waits for an operator. An outage
@@ -66,6 +70,10 @@
 //     down.
 //
 // Any other error, such as HTTP 500, is retried according to the worker's retry policy.
+//
+// A webhook's error quotes the message of a JSON response. If there is none, it quotes field errors
+// such as {"errors": {"amount": ["is too low"]}}, or else a reason or code, or else only the names
+// of the fields. Other values are left out, because they can repeat the payload.
 //
 // # Writing a sink
 //
