@@ -25,13 +25,20 @@ type Changes struct {
 // new event types. An object that loses one field and gains another counts as a rename, which is a
 // breaking change.
 //
-// A type with its own marshaler, such as pgtype.Int8, can hide the form of its JSON. Check then
-// compares the names of the Go types, if both files have them. The result is unknown if they differ
-// in a version that is still published.
+// A type with its own marshaler, such as pgtype.Int8, can hide the form of its JSON. Unless its
+// zero value encodes as a string, a number or a boolean, the file records the Go type's name,
+// without its package, as x-outbox-type. Check compares these names if both files have them. If
+// they differ, the result is unknown, or a note in a version that only a lift reads. [Test] accepts
+// a file without any such names, and OUTBOX_UPDATE=1 adds them.
 //
-// The manual says what Check compares in files that other tools wrote, and when the result is
-// unknown for them:
-// https://github.com/outbox/outbox/blob/main/docs/catalogue.md#files-from-other-tools
+// In files that other tools wrote, Check follows allOf, and $ref within the same file. It does not
+// compare operations or servers. If a schema has "additionalProperties": false, adding a field is a
+// breaking change. The result is unknown in these cases:
+//
+//   - A $ref points to another file.
+//   - Something changes under a keyword that Check does not interpret, such as enum, oneOf or
+//     headers. The output of "outbox catalogue -o asyncapi" omits such keywords.
+//   - An object that has rules such as patternProperties gains a field.
 func Check(before, after *Document) Changes {
 	var c Changes
 	for _, part := range before.skipped {
