@@ -17,19 +17,19 @@ const (
 	// Django. psql runs it too. To upgrade an existing schema with such a tool, use [WriteFiles]: a
 	// [Script] from a version above 0 is the same as in FormatPSQL.
 	//
-	// The manual says how to run the script with psql, and how to finish an interrupted run:
-	// https://github.com/outbox/outbox/blob/main/docs/schema.md#another-migration-tool
+	// With `psql -f`, add -1, so that a failure leaves nothing half done. If the script was
+	// interrupted outside a transaction, run it again in psql, without -1 and without
+	// ON_ERROR_STOP. Then run `outbox doctor`.
 	FormatPlain Format = "plain"
 	// FormatPSQL is for tools that send one statement at a time, such as psql. The script builds
 	// indexes concurrently, so it can adopt a large table while publishers keep running. It must
-	// run outside a transaction. The manual says which notices to expect:
-	// https://github.com/outbox/outbox/blob/main/docs/schema.md#another-migration-tool
+	// run outside a transaction. Notices about indexes that do not exist are expected.
 	FormatPSQL Format = "psql"
 	// FormatGooseNew is a goose migration for a database without events.outbox. It creates the
 	// current schema in one transaction, so it is only valid for a [Script] from 0 to [Latest]. Its
-	// Down section deletes all events. It keeps the schema events and your other objects. The
-	// manual says when it refuses to run:
-	// https://github.com/outbox/outbox/blob/main/docs/schema.md#goose
+	// Down section deletes all events. It keeps the schema events and your other objects. It
+	// refuses while an event is undelivered, dead or scheduled, after `outbox protect`, in a copy
+	// of production, and if one of your views or foreign keys depends on the outbox.
 	FormatGooseNew Format = "goose-new"
 	// FormatGoose is a goose migration that adopts a table of any size, or upgrades the schema. A
 	// [Script] from 0 to [Latest] defines each object once, and any other runs the steps one by
