@@ -137,6 +137,8 @@ func (c *Console) replay(ctx context.Context, s submission) (actionResult, error
 		}
 	case errors.Is(err, actions.ErrSilentWorker):
 		return result, &pageError{http.StatusConflict, "A worker does not respond", "It is frozen, or belongs to an earlier release. " + nothingChanged}
+	case errors.Is(err, actions.ErrRunningCall):
+		return result, &pageError{http.StatusConflict, "A handler is still running", "Pause the subscriber until the call has ended. " + nothingChanged}
 	case err != nil && queued.Events > 0:
 		text := "It had queued " + words.Quantity(queued.Events, "event") + ", which a second replay would repeat: " + errtext.OneLine(err.Error())
 		return result, &pageError{http.StatusServiceUnavailable, "The replay was interrupted", text}

@@ -90,6 +90,12 @@ func TestHolds(t *testing.T) {
 			s.db.Exec(s.t, "UPDATE events.outbox_hold SET expires_at = now()")
 			s.expect(2, 3, 4)
 		},
+		"a call that outlasts the wait makes a replay fail, and change nothing": func(s *passScene) {
+			_, err := actions.Replay(s.t.Context(), s.db.Pool, s.mail, actions.ReplayOptions{Wait: 3 * time.Second})
+			expect.Error(s.t, err, "still handling event 1, so nothing was replayed")
+			s.results <- nil
+			s.expect(2, 3, 4)
+		},
 		"a replay repeats no event that waits": func(s *passScene) {
 			result := make(chan error, 1)
 			go func() {

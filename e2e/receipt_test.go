@@ -16,6 +16,7 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
+	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
 )
@@ -157,6 +158,56 @@ func TestReceiptOfADeadLetter(t *testing.T) {
 			err := db.Pool.QueryRow(t.Context(), "SELECT array_agg(event ORDER BY event)::text FROM effect").Scan(&effects)
 			if err != nil || effects != c.effects {
 				t.Errorf("the effects are %s, want %s; error %v", effects, c.effects, err)
+			}
+		})
+	}
+}
+
+// A killed worker leaves the receipts of events that it has not marked. A rebuilt table must get
+// those events too, and each only once.
+func TestReplayIncludesEventsWithReceipts(t *testing.T) {
+	t.Parallel()
+	const fail = `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, retry_count, next_retry_at)
+		SELECT id, $1, aggregate_type, aggregate_id, false, 1, now() FROM events.outbox WHERE id = 2`
+	for name, c := range map[string]struct {
+		group                        string
+		inRetry, duringEarlierReplay bool
+	}{
+		"named group":              {group: "shop"},
+		"unnamed group":            {group: unnamed},
+		"after a failed attempt":   {group: "shop", inRetry: true},
+		"during an earlier replay": {group: "shop", duringEarlierReplay: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			ledger := groups.Stored(configure(t, outbox.Config{Group: c.group}).Group, "ledger")
+			replay := func() {
+				_, err := actions.Replay(t.Context(), db.Pool, ledger, actions.ReplayOptions{})
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			db.Exec(t, "CREATE TABLE effect (event BIGINT, position SERIAL)")
+			db.Exec(t, "SELECT events.publish('order', 1, 'Placed', '{}')")
+			drainLedger(t, db, c.group, nil)
+			db.Exec(t, "SELECT events.publish('order', 1, 'Placed', '{}') FROM generate_series(2, 3)")
+			if c.inRetry {
+				db.Exec(t, fail, ledger)
+			}
+			if c.duringEarlierReplay {
+				replay()
+				db.Exec(t, "SELECT events.outbox_complete(1, $1)", ledger)
+			}
+			db.Exec(t, "SELECT events.outbox_complete(2, $1)", ledger)
+
+			replay()
+			db.Exec(t, "TRUNCATE effect")
+			drainLedger(t, db, c.group, nil)
+			var effects string
+			err := db.Pool.QueryRow(t.Context(), "SELECT array_agg(event ORDER BY position)::text FROM effect").Scan(&effects)
+			if err != nil || effects != "{1,2,3}" {
+				t.Errorf("the effects are %s, want {1,2,3}; error %v", effects, err)
 			}
 		})
 	}

@@ -157,11 +157,7 @@ func TestDocumentedRunbook(t *testing.T) {
 			replay := w.take("replay")
 			w.shell(replay, "gets 1 event")
 			w.shell(replay, "gets 1 event") // The page says that a repetition queues no event twice.
-			// A killed worker has left the receipt of an event that it had not marked.
-			w.db.Exec(t, "SELECT events.outbox_complete(4712, 'billing/analytics')")
-			eventually(t, w.db, 1, "SELECT count(*) FROM events.outbox_receipt")
 			w.do("TRUNCATE")
-			eventually(t, w.db, 0, "SELECT count(*) FROM events.outbox_receipt")
 			w.do("resume")
 			analytics.gets(t, "1 1 2")
 		},

@@ -67,9 +67,9 @@ func (r record) followTypes(ctx context.Context, q *eventsdb.Queries, ids []int6
 	return q.FollowTypes(ctx, eventsdb.FollowTypesParams{Subscriber: r.name, Ids: ids, Patterns: periods.Patterns(r.types), Reason: Unwanted})
 }
 
-// settleReceipts records the successes that a killed or fenced worker has left unwritten, except
+// SettleReceipts records the successes that a killed or fenced worker has left unwritten, except
 // for the given types.
-func (e Editor) settleReceipts(ctx context.Context, name string, except []string) error {
+func (e Editor) SettleReceipts(ctx context.Context, name string, except []string) error {
 	ids, err := e.Queries.UnsettledReceipts(ctx, eventsdb.UnsettledReceiptsParams{Subscriber: name, Excluded: periods.Patterns(except)})
 	if err == nil && len(ids) > 0 {
 		err = e.Queries.LockEvents(ctx, ids)

@@ -25,7 +25,7 @@ func (e Editor) Rename(ctx context.Context, group, name, newName string) error {
 	}
 	// A frozen handler may hold an uncommitted receipt under the new name. Renaming a receipt of
 	// the same event would wait for that handler.
-	if err := e.settleReceipts(ctx, name, nil); err != nil {
+	if err := e.SettleReceipts(ctx, name, nil); err != nil {
 		return err
 	}
 	return RenameRows(ctx, e.Queries, name, newName)

@@ -165,7 +165,7 @@ func (t *takeover) save(ctx context.Context, w work) error {
 			return nil
 		}
 		// A handled event of a dropped type must not seem to wait for the type's return.
-		if err := e.settleReceipts(ctx, c.after.name, c.after.types); err != nil {
+		if err := e.SettleReceipts(ctx, c.after.name, c.after.types); err != nil {
 			return err
 		}
 		return periods.MarkServed(ctx, e.Queries, c.before.periods, c.after.types)
@@ -206,9 +206,6 @@ func (t *takeover) saveChange(ctx context.Context, e Editor, c change) error {
 	}
 	if !c.removes() {
 		return nil
-	}
-	if c.before.isOwnPoller() {
-		t.Log.Warn().Msg("own_poller_retired: this worker has no group, so it sets published_at; your own poller must be stopped")
 	}
 	return e.Queries.SetMissing(ctx, []string{c.after.name})
 }

@@ -3,6 +3,7 @@ package actions
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
@@ -25,6 +27,10 @@ var ErrReplayTooLarge = errors.New("more events than the limit")
 // ErrSilentWorker is returned if a worker ignores the hold of a replay. It could deliver new events
 // that the replay would then repeat.
 var ErrSilentWorker = errors.New("a worker of the subscriber does not respond, or belongs to an earlier release: nothing was replayed")
+
+// ErrRunningCall is returned if a call outlasts the hold of a replay. Its event would be handled
+// twice, or before the earlier events of its aggregate.
+var ErrRunningCall = errors.New("nothing was replayed: pause the subscriber until the call has ended, or restart the worker if it hangs")
 
 // ReplayOptions configures [Replay].
 type ReplayOptions struct {
@@ -50,8 +56,6 @@ type Replayed struct {
 	Aggregates int
 	// Skipped holds the deliveries that the replay leaves out, because they are stopped.
 	Skipped []states.Part
-	// Running holds the calls that have outlasted the wait. Their events can be replayed too.
-	Running []states.Part
 }
 
 // Replay queues past events for delivery to subscriber, in order within each aggregate. Use it to
@@ -94,12 +98,24 @@ func ReplayWithProgress(
 	if len(h.Silent) > 0 {
 		return done, ErrSilentWorker
 	}
+	if len(h.Calls) > 0 {
+		return done, fmt.Errorf("the subscriber is still handling event %d, so %w", h.Calls[0].Event, ErrRunningCall)
+	}
+	if !o.DryRun {
+		// The subscriber is done with an event that has a receipt, so the replay must include it.
+		err := transaction.ChangeDeliveries(ctx, db, func(_ pgx.Tx, q *eventsdb.Queries) error {
+			return roster.Editor{Queries: q}.SettleReceipts(ctx, subscriber, nil)
+		})
+		if err != nil {
+			return done, err
+		}
+	}
 
 	starts, all, err := o.findStarts(ctx, db, subscriber)
 	if err != nil || o.DryRun {
 		return all, err
 	}
-	done = Replayed{Skipped: all.Skipped, Running: h.Calls}
+	done.Skipped = all.Skipped
 
 	// Write one row per aggregate to events.outbox_owed, for the first event to replay. The worker
 	// continues from there through the aggregate's later events.

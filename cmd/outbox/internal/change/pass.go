@@ -87,7 +87,7 @@ func pass(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (chan
 	if !s.withdraws {
 		printErr := app.Printf("gave up %s%s; later events of the same aggregates can follow "+
 			"once running handler calls return (restart the worker if one hangs)\n%s",
-			screen.Count(done.Parts, "event"), s.skippedNote(done.Parts, err), OutlastingNote(done.Outlasting))
+			screen.Count(done.Parts, "event"), s.skippedNote(done.Parts, err), outlastingNote(done.Outlasting))
 		return changeResult{events: done.Parts}, errors.Join(err, printErr)
 	}
 
@@ -101,7 +101,7 @@ func pass(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (chan
 	if done.Ended > 0 || len(results) == 0 {
 		results = append(results, "took "+screen.Count(done.Ended, "event")+" out of a replay or resend")
 	}
-	text := strings.Join(results, ", and ") + s.skippedNote(done.Parts, err) + "\n" + OutlastingNote(done.Outlasting)
+	text := strings.Join(results, ", and ") + s.skippedNote(done.Parts, err) + "\n" + outlastingNote(done.Outlasting)
 	if done.Dead() > 0 {
 		text += fmt.Sprintf("to get them back: `outbox dead retry --action %s`\n"+
 			"to delete them:   `outbox dead discard --action %[1]s`\n", done.Action)
@@ -111,8 +111,8 @@ func pass(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (chan
 	return changeResult{events: done.Parts}, errors.Join(err, app.Printf("%s", text))
 }
 
-// OutlastingNote names the calls that a command has waited for in vain.
-func OutlastingNote(o actions.Outlasting) (text string) {
+// outlastingNote names the calls that a command has waited for in vain.
+func outlastingNote(o actions.Outlasting) (text string) {
 	for _, call := range o.Calls {
 		text += fmt.Sprintf("%s is still handling event %d: the call can succeed, and blocks its aggregate (restart the worker if it hangs)\n",
 			words.Clean(call.Subscriber), call.Event)

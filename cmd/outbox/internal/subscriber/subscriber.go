@@ -108,7 +108,7 @@ Archived events cannot be replayed. Handlers run again, even those that use
 ` + "`outbox.TypedTx`" + `, so their effects repeat. The command asks first, and needs --yes
 without a terminal.
 
-The command holds the subscriber, and waits up to 10 seconds for its running calls. An event that
+The command holds the subscriber, and fails if a running call takes 10 more seconds. An event that
 the subscriber has yet to handle arrives once, after the replayed ones of its aggregate.
 
 To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBSCRIBER`.",
@@ -128,7 +128,6 @@ To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBS
 			return err
 		}
 		note, noteErr := change.ReplayNote(ctx, conn, name, done.Skipped)
-		note += change.OutlastingNote(actions.Outlasting{Calls: done.Running})
 		if err == nil && done.Events > 0 {
 			note += delayNotes(ctx, app, conn, name)
 		}
