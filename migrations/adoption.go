@@ -110,7 +110,7 @@ func reportAdoption(ctx context.Context, db *sql.DB, report func(string)) error 
 	}
 	if hasPoller {
 		report("your own poller keeps setting published_at: no worker sets it while subscriber " + groups.OwnPoller + " exists")
-		report("next: run a pilot beside the poller with `outbox run --group NAME`; a worker without a group takes over from the poller")
+		report("next: run a pilot beside the poller with `outbox run --group NAME`")
 		report("to cut over: stop your poller, start the group that replaces it, then run `outbox subscriber forget " + groups.OwnPoller + "`")
 	} else {
 		warn(ctx, "no poller of your own is registered for events.outbox: if one reads the table, it will lose events to a worker, "+

@@ -157,9 +157,10 @@ func TestConvert(t *testing.T) {
 			prepare: func(f *fixture) {
 				f.addOwnPoller()
 				f.adoptDeadLetters()
+				f.exec("DELETE FROM events.outbox_subscriber WHERE name = 'own-poller'")
 			},
 			releases:    []string{"ledger=Paid", "ledger=Paid mail=Login"},
-			undelivered: "ledger:; mail:", owed: adopted, mirror: adoptedMirror,
+			undelivered: "ledger (backfill):; mail:", owed: adopted, mirror: adoptedMirror,
 		},
 	}
 	var stories []story

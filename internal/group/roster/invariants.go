@@ -14,6 +14,10 @@ func (p *Program) conflict(s state) error {
 	if p.Group != "" && len(p.Subscribers) == 0 {
 		return fmt.Errorf("group %s has no subscriber", p.Group)
 	}
+	if slices.ContainsFunc(s.all(), record.isOwnPoller) {
+		return errors.New("a worker without a group would take events from your own poller: give it a group, " +
+			"or stop the poller and run `outbox subscriber forget " + groups.OwnPoller + "`")
+	}
 	for _, d := range p.Declarations {
 		giver := groups.Local(p.Group, d.Giver)
 		keeps := func(sub Subscriber) bool {

@@ -25,7 +25,7 @@ func (p *Program) renames(s state) (list []rename) {
 // successor returns the name under which the program continues r. That is its own name, unless the
 // program lacks it and has a subscriber with whom it has ever shared a name.
 func (p *Program) successor(s state, r record) string {
-	if p.has(r.name) || r.isOwnPoller() {
+	if p.has(r.name) {
 		return r.name
 	}
 	for _, name := range r.names() {

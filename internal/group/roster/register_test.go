@@ -134,11 +134,14 @@ func TestRegister(t *testing.T) {
 			f.deploy("ledger=Paid", hooked)
 			f.wantLogs("own_poller_publishes")
 		}},
-		{"the unnamed group retires the service's own poller, and cannot continue it", unnamed, func(f *fixture) {
+		{"the unnamed group takes no event from the service's own poller", unnamed, func(f *fixture) {
 			f.addOwnPoller()
-			f.deploy("ledger<own-poller=Paid mail=Paid")
-			f.wantLogs("own_poller_retired")
-			f.wantUndelivered("ledger:; mail:")
+			f.publish("Paid")
+			for _, release := range []string{"ledger=Paid", "ledger<own-poller=Paid mail=Paid", "own-poller=Paid"} {
+				_, err := f.register(f.worker(release))
+				expect.Error(f.T, err, "would take events from your own poller")
+			}
+			f.wantUndelivered("own-poller: 1")
 		}},
 		{"a namesake in the unnamed group is reported", named, func(f *fixture) {
 			f.deployIn(unnamed, "ledger=Paid")
