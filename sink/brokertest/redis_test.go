@@ -302,6 +302,7 @@ func TestRedisAddsNothingWithTooFewReplicas(t *testing.T) {
 	startRedisWith(t, "--replicaof", "127.0.0.1", b.port())
 	awaitAnswer(t, b, "state=online", "info", "replication")
 	wantError(t, openUnchecked(t, b.Address+"?replicas=2").Handle(t.Context(), newEvent("order")), "1 of 2 replicas")
+	wantError(t, openUnchecked(t, b.Address).Handle(t.Context(), newEvent("order")), "wait for a replica with ?replicas=1")
 	if entries := b.Read(t); len(entries) > 0 {
 		t.Errorf("the stream has %v", entries)
 	}

@@ -169,8 +169,8 @@ func (cn *connector) connectSafely(ctx context.Context) (*connection, error) {
 	defer unwatch()
 	c.eviction = queryEviction(ctx, c)
 	err = c.eviction.check()
-	if err == nil && cn.needsReplicas && c.cluster != nil {
-		err = checkNoReplicas(ctx, c.cluster)
+	if err == nil && cn.needsReplicas {
+		err = checkNoReplicas(ctx, c)
 	}
 	if err != nil {
 		_ = c.Close()
@@ -180,9 +180,17 @@ func (cn *connector) connectSafely(ctx context.Context) (*connection, error) {
 	return c, nil
 }
 
-// checkNoReplicas returns an error if a cluster has a replica to fail over to.
-func checkNoReplicas(ctx context.Context, cluster *client.ClusterClient) error {
-	return cluster.ForEachSlave(ctx, func(context.Context, *client.Client) error { return errReplicasUndeclared })
+// checkNoReplicas returns an error if there is a replica to fail over to. A single server that
+// forbids INFO is taken to have none.
+func checkNoReplicas(ctx context.Context, c *connection) error {
+	if c.cluster != nil {
+		return c.cluster.ForEachSlave(ctx, func(context.Context, *client.Client) error { return errReplicasUndeclared })
+	}
+	replicas := infoField(c.Info(ctx, "replication").Val(), "connected_slaves")
+	if replicas != "" && replicas != "0" {
+		return errReplicasUndeclared
+	}
+	return nil
 }
 
 // release ends one use of c. If failed is true, it retires c, because the primary, the password or
