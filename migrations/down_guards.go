@@ -3,6 +3,7 @@ package migrations
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -32,6 +33,17 @@ BEGIN
     END IF;
 END
 $$;
+`
+
+// refuseUnpublished guards the exported first step, whose released file cannot change. It has only
+// the events' own rows to go by.
+const refuseUnpublished = `DO $$ BEGIN
+    IF NOT (SELECT adopted FROM events.outbox_meta)
+       AND EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL) THEN
+        RAISE EXCEPTION 'this rollback would delete undelivered events or dead letters. To accept '
+            'that, first truncate events.outbox' USING ERRCODE = 'object_in_use';
+    END IF;
+END $$;
 `
 
 // lacksPublishedEvent is the condition that the subscriber s has yet to mark a published event.
@@ -105,7 +117,7 @@ $$;
 // one begins with them, so that a refusal changes nothing.
 func guardsOf(steps []source) string {
 	guards := enclose(refuseDependents(steps))
-	for _, step := range steps {
+	for _, step := range slices.Backward(steps) {
 		for _, s := range splitStatements(step.down) {
 			if s.isGuard() {
 				guard := strings.Replace(string(s), hasMissedEvents, hasMissedEvents+staysBehind, 1)

@@ -38,6 +38,7 @@ func TestRefusedGooseDownChangesNothing(t *testing.T) {
 		"protect":              {protect, "outbox protect --off", 27},
 		"a view of failures":   {addFailureView, "mine", 27},
 		"a view of the inbox":  {"CREATE VIEW mine AS TABLE events.outbox_received", "mine", 15},
+		"a pending event":      {"SELECT", "undelivered events", 1},
 		"a foreign key":        {addForeignKey, "mine", 1},
 	} {
 		t.Run(name, func(t *testing.T) {

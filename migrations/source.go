@@ -38,7 +38,7 @@ func readSources(from, to int) ([]source, error) {
 		}
 		text = withoutParameters(text)
 		if step.Version == adoptionVersion {
-			text = withRefusalAdvice(text)
+			text = strings.Replace(withRefusalAdvice(text), gooseDown, gooseDown+enclose(refuseUnpublished), 1)
 		}
 		if step.Version == protectVersion { // The released file has no guard, and cannot change.
 			text = strings.Replace(text, gooseDown, gooseDown+enclose(refuseProtected), 1)

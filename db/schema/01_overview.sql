@@ -1,7 +1,7 @@
 -- OVERVIEW
 --
--- The files of db/schema create the whole schema, in the order of their names. docs/concepts.md and
--- docs/concepts.md#glossary define their terms, and docs/schema.md has a diagram of the tables.
+-- The files of db/schema create the whole schema, in the order of their names. docs/concepts.md
+-- defines their terms, and docs/schema.md has a diagram of the tables.
 --
 -- The life of an event:
 --   1. A publisher inserts a row into events.outbox, in its own transaction (04_publishing.sql).

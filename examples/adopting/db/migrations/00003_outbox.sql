@@ -3342,26 +3342,23 @@ DO $outbox_guard$
 DECLARE
     hint TEXT;
 BEGIN
-    IF events.outbox_schema_version() >= 16 THEN
+    IF events.outbox_schema_version() >= 27 THEN
         EXECUTE $outbox_sql$
 DO $$
-DECLARE
-    names TEXT;
 BEGIN
-    SELECT string_agg(DISTINCT s.group_name, ', ') INTO names FROM events.outbox_subscriber s WHERE s.group_name <> '';
-    IF names IS NOT NULL THEN
-        RAISE EXCEPTION 'schema 15 would lose the progress of these groups: %', names USING ERRCODE = 'object_in_use',
-            HINT = 'keep one with `outbox group rename NAME ''''`, and remove the others with `outbox group forget NAME`';
+    IF events.outbox_schema_version() >= 29 THEN
+        IF EXISTS (SELECT FROM events.outbox_meta
+                   WHERE production_endpoint = current_setting('neon.endpoint_id', true))
+           AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable = '')
+        THEN
+            RETURN;
+        END IF;
     END IF;
-    SELECT string_agg(s.name, ', ' ORDER BY s.name) INTO names FROM events.outbox_subscriber s WHERE s.since < 'infinity'
-      AND (events.outbox_schema_version() < 29 OR s.missing_since IS NOT NULL OR EXISTS (
-          SELECT FROM events.outbox e
-          LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
-          WHERE e.published_at >= s.since AND e.event_type LIKE ANY (s.patterns)
-            AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1));
-    IF names IS NOT NULL THEN
-        RAISE EXCEPTION 'schema 15 would forget which events these subscribers have missed: %', names USING ERRCODE = 'object_in_use',
-            HINT = 'run a worker that has them, or remove them with `outbox subscriber forget NAME`';
+    IF EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL) THEN
+        RAISE EXCEPTION 'this rollback would let copies of production deliver its events. '
+            'To accept that, first run outbox protect --off. '
+            'In a copy, run outbox reset-copy instead, which deletes its events'
+            USING ERRCODE = 'object_in_use';
     END IF;
 END
 $$;
@@ -3401,26 +3398,51 @@ DO $outbox_guard$
 DECLARE
     hint TEXT;
 BEGIN
-    IF events.outbox_schema_version() >= 27 THEN
+    IF events.outbox_schema_version() >= 16 THEN
         EXECUTE $outbox_sql$
 DO $$
+DECLARE
+    names TEXT;
 BEGIN
-    IF events.outbox_schema_version() >= 29 THEN
-        IF EXISTS (SELECT FROM events.outbox_meta
-                   WHERE production_endpoint = current_setting('neon.endpoint_id', true))
-           AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable = '')
-        THEN
-            RETURN;
-        END IF;
+    SELECT string_agg(DISTINCT s.group_name, ', ') INTO names FROM events.outbox_subscriber s WHERE s.group_name <> '';
+    IF names IS NOT NULL THEN
+        RAISE EXCEPTION 'schema 15 would lose the progress of these groups: %', names USING ERRCODE = 'object_in_use',
+            HINT = 'keep one with `outbox group rename NAME ''''`, and remove the others with `outbox group forget NAME`';
     END IF;
-    IF EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL) THEN
-        RAISE EXCEPTION 'this rollback would let copies of production deliver its events. '
-            'To accept that, first run outbox protect --off. '
-            'In a copy, run outbox reset-copy instead, which deletes its events'
-            USING ERRCODE = 'object_in_use';
+    SELECT string_agg(s.name, ', ' ORDER BY s.name) INTO names FROM events.outbox_subscriber s WHERE s.since < 'infinity'
+      AND (events.outbox_schema_version() < 29 OR s.missing_since IS NOT NULL OR EXISTS (
+          SELECT FROM events.outbox e
+          LEFT JOIN events.outbox_mark m ON m.subscriber = s.name AND m.block = e.id >> 10
+          WHERE e.published_at >= s.since AND e.event_type LIKE ANY (s.patterns)
+            AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1));
+    IF names IS NOT NULL THEN
+        RAISE EXCEPTION 'schema 15 would forget which events these subscribers have missed: %', names USING ERRCODE = 'object_in_use',
+            HINT = 'run a worker that has them, or remove them with `outbox subscriber forget NAME`';
     END IF;
 END
 $$;
+$outbox_sql$;
+    END IF;
+EXCEPTION WHEN object_in_use THEN
+    GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
+    RAISE object_in_use USING MESSAGE = concat_ws('; ', SQLERRM, NULLIF(hint, ''));
+END
+$outbox_guard$;
+-- +goose StatementEnd
+-- +goose StatementBegin
+DO $outbox_guard$
+DECLARE
+    hint TEXT;
+BEGIN
+    IF events.outbox_schema_version() >= 1 THEN
+        EXECUTE $outbox_sql$
+DO $$ BEGIN
+    IF NOT (SELECT adopted FROM events.outbox_meta)
+       AND EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL) THEN
+        RAISE EXCEPTION 'this rollback would delete undelivered events or dead letters. To accept '
+            'that, first truncate events.outbox' USING ERRCODE = 'object_in_use';
+    END IF;
+END $$;
 $outbox_sql$;
     END IF;
 EXCEPTION WHEN object_in_use THEN
@@ -3456,6 +3478,13 @@ SET LOCAL lock_timeout = '2s';
 LOCK TABLE events.outbox IN SHARE UPDATE EXCLUSIVE MODE;
 SET LOCAL lock_timeout = '300ms';
 LOCK TABLE events.outbox_subscriber, events.outbox_scheduled IN ACCESS EXCLUSIVE MODE;
+DO $$ BEGIN
+    IF NOT (SELECT adopted FROM events.outbox_meta)
+       AND EXISTS (SELECT FROM events.outbox WHERE published_at IS NULL) THEN
+        RAISE EXCEPTION 'this rollback would delete undelivered events or dead letters. To accept '
+            'that, first truncate events.outbox' USING ERRCODE = 'object_in_use';
+    END IF;
+END $$;
 ALTER TABLE events.outbox ALTER COLUMN published_at SET STATISTICS -1;
 ALTER TABLE events.outbox RESET (
     autovacuum_vacuum_scale_factor,
