@@ -15,10 +15,10 @@ import (
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
 const (
-	ormsPage        = "../../docs/recipes/orms.md"
-	exactlyOncePage = "../../docs/exactly-once.md"
-	transactional   = "examples/transactional/main.go"
-	shopFile        = "internal/shop/shop.go"
+	ormsPage      = "../../docs/recipes/orms.md"
+	handlersPage  = "../../docs/handlers.md"
+	transactional = "examples/transactional/main.go"
+	shopFile      = "internal/shop/shop.go"
 )
 
 // failCommit fails the commit of the second invoice. A retry gets the next id. It also refuses an
@@ -128,7 +128,7 @@ func TestDocumentedExcerpts(t *testing.T) {
 			documented.CheckExcerpt(t, block.Text, "*/*."+block.Language)
 		}
 	}
-	for _, block := range documented.Blocks(t, exactlyOncePage) {
+	for _, block := range documented.Blocks(t, handlersPage) {
 		if strings.Contains(block.Text, "createInvoice") {
 			documented.CheckExcerpt(t, block.Text, "../transactional/main.go")
 		}
@@ -154,7 +154,7 @@ func TestSqlcOutput(t *testing.T) {
 func TestDocumentedGrant(t *testing.T) {
 	tier.In(t, tier.Frameworks)
 	t.Parallel()
-	grants := documented.Code(t, exactlyOncePage)["Grant the privilege"]["sql"]
+	grants := documented.Code(t, handlersPage)["Special cases"]["sql"]
 	p := newProject(t)
 	p.db = pgtest.Database(t)
 	role, _ := p.db.AsRole(t)

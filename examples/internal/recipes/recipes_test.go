@@ -19,11 +19,18 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// followPage checks that a page's Go code is part of file, and runs its SQL in a new database.
-func followPage(t *testing.T, page, file string) *pgtest.DB {
+// followPage takes a page's blocks that contain word. It checks that their Go code is part of file,
+// and runs their SQL in a new database.
+func followPage(t *testing.T, page, word, file string) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)
-	for _, block := range documented.Blocks(t, "../../../docs/recipes/"+page) {
+	blocks := slices.DeleteFunc(documented.Blocks(t, "../../../docs/"+page), func(b documented.Block) bool {
+		return !strings.Contains(b.Text, word)
+	})
+	if len(blocks) == 0 {
+		t.Fatalf("%s has no code with %s", page, word)
+	}
+	for _, block := range blocks {
 		if block.Language == "sql" {
 			db.Exec(t, block.Text)
 		} else {
@@ -65,7 +72,7 @@ func TestDocumentedPublishOnce(t *testing.T) {
 		t.Run("the "+winner+" of two concurrent publishes commits", func(t *testing.T) {
 			t.Parallel()
 			ctx := t.Context()
-			db := followPage(t, "publish-once.md", "once.go")
+			db := followPage(t, "publishing.md", "published_keys", "once.go")
 			publish := func(key, to string) error {
 				return pgx.BeginFunc(ctx, db.Pool, func(tx pgx.Tx) error {
 					return publishOnce(ctx, tx, key, ResetRequested.Message(1, Mail{To: to}))
@@ -93,7 +100,7 @@ func TestDocumentedPublishOnce(t *testing.T) {
 // TestDocumentedBulk blocks the handlers of a bulk that is larger than a worker reads ahead.
 func TestDocumentedBulk(t *testing.T) {
 	t.Parallel()
-	db := followPage(t, "bulk.md", "bulk.go")
+	db := followPage(t, "handlers.md", "NewsletterDue", "bulk.go")
 	var newsletters, resets atomic.Int64
 	worker, err := outbox.NewWorker(outbox.Config{Pool: db.Pool, Group: "mail"})
 	must(t, err)
@@ -122,7 +129,7 @@ func TestDocumentedBulk(t *testing.T) {
 
 func TestDocumentedTracer(t *testing.T) {
 	t.Parallel()
-	db := followPage(t, "pgx-tracer.md", "tracer.go")
+	db := followPage(t, "tracing.md", "DatabaseURL", "tracer.go")
 	var mu sync.Mutex
 	var traced []string
 	record := func(_ context.Context, _ tracelog.LogLevel, kind string, data map[string]any) {
