@@ -5,26 +5,20 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"strconv"
 	"strings"
-
-	"github.com/outbox/outbox/internal/lab/measure/report"
 )
 
 const (
-	pageFile  = "docs/performance.md"
-	chartFile = "docs/performance.svg"
+	pageFile = "docs/performance.md"
 	// detailsFile has the lines that the page does not have.
 	detailsFile = "bench/README.md"
 	// readmeFile repeats a few lines of the page, as quotes lists them.
 	readmeFile = "README.md"
 	// machineHead is the prefix of the page's line that names the machine of all figures.
 	machineHead = "Measured on "
-	// peersHead is the header of the tables with all libraries. The chart shows the first.
-	peersHead = "|row|Outbox|River|watermill-sql|"
 )
 
-// writePages writes each of lines into the file that has it, and updates the chart and the README.
+// writePages writes each of lines into the file that has it, and updates the README.
 // It refuses figures from a machine that the page does not name.
 func writePages(lines []string, machine string) error {
 	oldPage, pageErr := os.ReadFile(pageFile)
@@ -50,7 +44,6 @@ func writePages(lines []string, machine string) error {
 	return errors.Join(
 		os.WriteFile(pageFile, []byte(page), 0o644),
 		os.WriteFile(detailsFile, []byte(details), 0o644),
-		os.WriteFile(chartFile, []byte(chart(page)), 0o644),
 		os.WriteFile(readmeFile, []byte(refreshQuotes(string(readme), readmeLines(lines))), 0o644),
 	)
 }
@@ -89,23 +82,3 @@ func update(page string, lines []string) (string, error) {
 }
 
 func cellsOf(line string) []string { return strings.Split(strings.Trim(line, "|\r\n"), "|") }
-
-// chart returns an SVG of the peers' table. It omits lines with fewer than two figures.
-func chart(page string) string {
-	_, table, _ := strings.Cut(page, peersHead)
-	table, _, _ = strings.Cut(table, "\n\n")
-	var groups []report.BarGroup
-	for line := range strings.Lines(table) {
-		cells := cellsOf(line)
-		g := report.BarGroup{Label: strings.ReplaceAll(cells[0], "`", "")}
-		for series, text := range cells[1:] {
-			if value, err := strconv.ParseFloat(strings.ReplaceAll(text, ",", ""), 64); err == nil {
-				g.Bars = append(g.Bars, report.Bar{Series: series, Value: value, Text: text})
-			}
-		}
-		if len(g.Bars) > 1 {
-			groups = append(groups, g)
-		}
-	}
-	return report.BarChart("Outbox, River and watermill-sql", cellsOf(peersHead)[1:], groups)
-}

@@ -16,6 +16,9 @@ BenchmarkGroupsDrain/round=3/peer=outbox/settings=three-groups-2 	1	2000 events/
 PASS
 `
 
+// peersHead is the header of the tables with all libraries.
+const peersHead = "|row|Outbox|River|watermill-sql|"
+
 func read(t *testing.T, file string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../" + file)
@@ -25,7 +28,7 @@ func read(t *testing.T, file string) string {
 	return string(text)
 }
 
-func TestPageHasEveryLineAndItsChart(t *testing.T) {
+func TestPageHasEveryLine(t *testing.T) {
 	page := read(t, pageFile)
 	bothPages := page + read(t, detailsFile)
 	for _, row := range allRows {
@@ -35,8 +38,8 @@ func TestPageHasEveryLineAndItsChart(t *testing.T) {
 			}
 		}
 	}
-	if !strings.Contains(page, peersHead) || read(t, chartFile) != chart(page) {
-		t.Errorf("%s does not show the page's table: run make bench/report", chartFile)
+	if !strings.Contains(page, peersHead) {
+		t.Errorf("%s has no table with the header %s", pageFile, peersHead)
 	}
 }
 
@@ -50,11 +53,6 @@ func TestRunReplacesOnlyItsOwnFigures(t *testing.T) {
 	page, err := update(others+"|`groups-backlog` events/s|7||8|\n\nEnd\n", lines)
 	if want := others + "|`groups-backlog` events/s|2,000||4,000|\n\nEnd\n"; page != want || err != nil {
 		t.Errorf("got %q (%v), want %q", page, err, want)
-	}
-	for _, want := range []string{`class="series0" x="300" y="104" width="180.0"`, `class="series2" x="300" y="122" width="360.0"`} {
-		if svg := chart(page); !strings.Contains(svg, want) {
-			t.Errorf("no %s in %s", want, svg)
-		}
 	}
 	if _, err := update(others, lines); err == nil {
 		t.Error("a page without the line is accepted")
