@@ -48,14 +48,6 @@ func (k kinds) MarshalJSON() ([]byte, error) {
 	return json.Marshal([]string(k))
 }
 
-func (k *kinds) UnmarshalJSON(text []byte) error {
-	if text[0] == '"' {
-		*k = make(kinds, 1)
-		return json.Unmarshal(text, &(*k)[0])
-	}
-	return json.Unmarshal(text, (*[]string)(k))
-}
-
 // schemaOf returns the schema of t. ancestors are the enclosing types, which stop the recursion if
 // a type contains itself.
 func schemaOf(t reflect.Type, ancestors []reflect.Type) *schema {
