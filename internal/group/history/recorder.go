@@ -190,11 +190,8 @@ func (r *Recorder) write(ctx context.Context, includeStats bool) {
 		err = r.pruneReceived(ctx)
 	}
 
-	cancelled := ctx.Err() != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded)
-	if cancelled {
-		return
-	}
 	switch {
+	case errors.Is(ctx.Err(), context.Canceled):
 	case err != nil && !r.failing:
 		r.cfg.Log.Warn().Err(err).Msg("history_failing: failed attempts and rates are not recorded; events are delivered as before")
 		r.failing = true
@@ -357,12 +354,10 @@ func (r *Recorder) typesOf(uses []typeUsage) (list []*seenType) {
 		t := types[u.eventType]
 		if t == nil {
 			t = &seenType{
-				EventType:      u.eventType,
-				AggregateTypes: []string{},
-				Publishers:     []string{},
-				Versions:       []int{},
-				Subscribers:    []string{},
-				Group:          r.cfg.Group,
+				EventType:   u.eventType,
+				Publishers:  []string{},
+				Subscribers: []string{},
+				Group:       r.cfg.Group,
 			}
 			for _, subscriber := range r.cfg.Audience(u.eventType) {
 				t.Subscribers = append(t.Subscribers, groups.Stored(r.cfg.Group, subscriber))
