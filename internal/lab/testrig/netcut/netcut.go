@@ -36,7 +36,6 @@ const (
 	open       state = iota
 	cut              // connections are closed as soon as they are accepted
 	blackholed       // connections stay open, but no bytes are forwarded
-	closed           // like cut, but permanent
 )
 
 // New starts a proxy to a target, such as ("tcp", "127.0.0.1:5432") or ("unix",
@@ -51,7 +50,7 @@ func New(t testing.TB, network, target string) *Proxy {
 	p.links, p.cutAll = context.WithCancel(context.Background())
 	p.running.Go(p.accept)
 	t.Cleanup(func() {
-		p.set(closed)
+		p.Cut()
 		_ = p.listener.Close()
 		p.running.Wait()
 	})
@@ -102,7 +101,7 @@ func (p *Proxy) set(s state) {
 	p.state = s
 	close(p.changed)
 	p.changed = make(chan struct{})
-	if s == cut || s == closed {
+	if s == cut {
 		p.cutAll()
 		p.links, p.cutAll = context.WithCancel(context.Background())
 	}
@@ -120,7 +119,7 @@ func (p *Proxy) accept() {
 		rate := p.rate
 		delay := p.delay
 		p.mu.Unlock()
-		if s == cut || s == closed {
+		if s == cut {
 			_ = client.Close()
 			continue
 		}
