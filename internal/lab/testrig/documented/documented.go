@@ -104,10 +104,7 @@ func write(t *testing.T, folder, pattern, text string) (name string) {
 	}
 	t.Cleanup(func() { _ = os.Remove(file.Name()) })
 	_, err = file.WriteString(text)
-	closed := file.Close()
-	if err == nil {
-		err = closed
-	}
+	err = cmp.Or(err, file.Close())
 	if err != nil {
 		t.Fatal(err)
 	}

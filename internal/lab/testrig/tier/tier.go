@@ -9,6 +9,7 @@
 package tier
 
 import (
+	"cmp"
 	"flag"
 	"os"
 	"slices"
@@ -65,9 +66,7 @@ func In(t testing.TB, tiers ...Tier) {
 	if running == "" && flag.Lookup("test.run").Value.String() != "" {
 		return
 	}
-	if running == "" {
-		running = string(Default)
-	}
+	running = cmp.Or(running, string(Default))
 	for name := range strings.SplitSeq(running, ",") {
 		if slices.Contains(tiers, Tier(name)) {
 			return
