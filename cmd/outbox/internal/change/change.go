@@ -29,10 +29,6 @@ import (
 // change is an action on selected events, such as retry or discard.
 type change struct {
 	verb string
-	// supportsWait enables --wait, for actions that cause deliveries.
-	supportsWait bool
-	// stops is set for actions that keep events from being delivered.
-	stops bool
 	// explain returns the lines that precede the confirmation's question. It may be nil.
 	explain func(ctx context.Context, conn *pgx.Conn, s *selection) (string, error)
 	// leftOut returns the lines about matching events that the action does not change, even if it
@@ -65,7 +61,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 	if s.sends || slices.Contains(s.states, states.Dead) {
 		s.addActionFlag(cmd)
 	}
-	if c.supportsWait {
+	if s.sends {
 		waiting.add(cmd)
 	}
 
@@ -172,7 +168,7 @@ func (c change) details(ctx context.Context, conn *pgx.Conn, s *selection) (stri
 	case len(s.parts) == 0 && len(s.skipped) > 0:
 		return "", nil
 	case len(s.parts) == 0:
-		return s.noMatchHints(ctx, conn, c.stops), nil
+		return s.noMatchHints(ctx, conn), nil
 	case c.explain == nil:
 		return "", nil
 	}

@@ -44,7 +44,6 @@ contain events that were not discarded.`,
 
 	return changeCommand(app, cmd, &selection{states: []states.State{states.Dead}}, change{
 		verb:   "discard",
-		stops:  true,
 		dryRun: to.Check,
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changeResult, err error) {
 			defer func() { err = errors.Join(err, to.Close()) }()

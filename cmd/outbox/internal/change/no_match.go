@@ -14,7 +14,7 @@ import (
 
 // noMatchHints returns the lines that explain an empty selection. If the command is one that stops
 // events, they also name the command that stops undelivered ones.
-func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool) string {
+func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn) string {
 	if s.action.Valid {
 		return "this action stops no such delivery any more. If the archive has deleted its events, see " + manual.URL + "recovery.md#putting-an-event-back\n"
 	}
@@ -23,7 +23,7 @@ func (s *selection) noMatchHints(ctx context.Context, conn *pgx.Conn, stops bool
 		return ""
 	}
 	undelivered := slices.ContainsFunc(others, func(state states.State) bool { return slices.Contains(inspect.UndeliveredStates, state) })
-	if stops && undelivered && !s.withdraws {
+	if !s.sends && undelivered && !s.withdraws {
 		hint += "\nto withdraw undelivered events, see `outbox events pass --help`, and its --state"
 	}
 	return hint + "\n"

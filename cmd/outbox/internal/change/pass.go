@@ -54,7 +54,6 @@ The command waits up to 10 seconds for these events' running calls, and names th
 
 	return changeCommand(app, cmd, s, change{
 		verb:    "give up",
-		stops:   true,
 		explain: explainPass,
 		leftOut: stillSent,
 		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {

@@ -41,8 +41,7 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 	}
 
 	changeCommand(app, cmd, s, change{
-		verb:         "resend",
-		supportsWait: true,
+		verb: "resend",
 		explain: func(_ context.Context, _ *pgx.Conn, s *selection) (string, error) {
 			return explainResend(s), nil
 		},

@@ -32,7 +32,8 @@ type selection struct {
 	withdraws bool
 	// undelivered lets ids name any undelivered event, unless --state is given.
 	undelivered bool
-	// sends is set for a command that causes deliveries.
+	// sends is set for a command that causes deliveries, and enables --wait. The other commands
+	// keep events from being delivered.
 	sends bool
 
 	// parts is the result of find. A part is a whole event, or its delivery to one subscriber.
