@@ -30,7 +30,7 @@ import (
 type change struct {
 	verb string
 	// explain returns the lines that precede the confirmation's question. It may be nil.
-	explain func(ctx context.Context, conn *pgx.Conn, s *selection) (string, error)
+	explain func(s *selection) string
 	// leftOut returns the lines about matching events that the action does not change, even if it
 	// changes none. It may be nil.
 	leftOut func(ctx context.Context, conn *pgx.Conn, s *selection) (string, error)
@@ -38,7 +38,7 @@ type change struct {
 	dryRun func(ctx context.Context, conn *pgx.Conn) error
 	// apply performs the action. It can fail partway: the result then counts the changes that were
 	// already committed.
-	apply func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error)
+	apply func(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (changeResult, error)
 }
 
 // changeResult is the committed part of a change.
@@ -79,10 +79,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 			return done, err
 		}
 
-		details, err := c.details(ctx, conn, s)
-		if err != nil {
-			return done, err
-		}
+		details := c.details(ctx, conn, s)
 		// Scripts may parse the one line that the other actions print.
 		if len(s.parts) > 0 && !s.withdraws && (yes || s.dryRun) && !screen.IsTerminal(app.Stdout) {
 			details = ""
@@ -126,7 +123,7 @@ func changeCommand(app *cli.App, cmd *cobra.Command, s *selection, c change) *co
 				return done, err
 			}
 		}
-		return c.apply(ctx, conn, s)
+		return c.apply(ctx, app, conn, s)
 	}
 
 	return database.Command(app, cmd, check, func(ctx context.Context, target *database.Target) error {
@@ -163,16 +160,16 @@ func (c change) notes(ctx context.Context, app *cli.App, conn *pgx.Conn, s *sele
 }
 
 // details returns the lines that describe the effect of c on s, or that explain why s is empty.
-func (c change) details(ctx context.Context, conn *pgx.Conn, s *selection) (string, error) {
+func (c change) details(ctx context.Context, conn *pgx.Conn, s *selection) string {
 	switch {
 	case len(s.parts) == 0 && len(s.skipped) > 0:
-		return "", nil
+		return ""
 	case len(s.parts) == 0:
-		return s.noMatchHints(ctx, conn), nil
+		return s.noMatchHints(ctx, conn)
 	case c.explain == nil:
-		return "", nil
+		return ""
 	}
-	return c.explain(ctx, conn, s)
+	return c.explain(s)
 }
 
 // countBySubscriber returns a line with the number of events for each subscriber in parts. unnamed

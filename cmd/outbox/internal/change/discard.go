@@ -45,7 +45,7 @@ contain events that were not discarded.`,
 	return changeCommand(app, cmd, &selection{states: []states.State{states.Dead}}, change{
 		verb:   "discard",
 		dryRun: to.Check,
-		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (done changeResult, err error) {
+		apply: func(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (done changeResult, err error) {
 			defer func() { err = errors.Join(err, to.Close()) }()
 			n, err := actions.Discard(ctx, conn, s.parts, to.Copy, s.auditRecord())
 			if n > 0 || err == nil {

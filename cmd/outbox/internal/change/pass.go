@@ -56,14 +56,12 @@ The command waits up to 10 seconds for these events' running calls, and names th
 		verb:    "give up",
 		explain: explainPass,
 		leftOut: stillSent,
-		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
-			return pass(ctx, app, conn, s)
-		},
+		apply:   pass,
 	})
 }
 
 // explainPass says whose deliveries are stopped, and how.
-func explainPass(_ context.Context, _ *pgx.Conn, s *selection) (string, error) {
+func explainPass(s *selection) string {
 	text := "These deliveries will be withdrawn, and only `outbox dead retry` with ids or --action gets them back:\n"
 	switch s.states[0] {
 	case states.Retrying:
@@ -73,7 +71,7 @@ func explainPass(_ context.Context, _ *pgx.Conn, s *selection) (string, error) {
 	case states.All:
 		text = "These deliveries will be withdrawn or, if they have succeeded, kept from replays:\n"
 	}
-	return text + countBySubscriber(s.parts, "no subscriber, or the whole unnamed group"), nil
+	return text + countBySubscriber(s.parts, "no subscriber, or the whole unnamed group")
 }
 
 // pass stops the selected deliveries, and prints how to get them back.

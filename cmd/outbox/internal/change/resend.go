@@ -41,11 +41,9 @@ To resend past events in order, use ` + "`outbox subscriber replay`.",
 	}
 
 	changeCommand(app, cmd, s, change{
-		verb: "resend",
-		explain: func(_ context.Context, _ *pgx.Conn, s *selection) (string, error) {
-			return explainResend(s), nil
-		},
-		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
+		verb:    "resend",
+		explain: explainResend,
+		apply: func(ctx context.Context, app *cli.App, conn *pgx.Conn, s *selection) (changeResult, error) {
 			unbarred, err := actions.Unbar(ctx, conn, s.barred, s.auditRecord())
 			if unbarred > 0 {
 				err = errors.Join(err, app.Printf("replays no longer skip %s\n", screen.Count(len(states.EventIDs(s.barred)), "delivered event")))

@@ -65,10 +65,8 @@ it exits with 1 if an event fails again or an operator stops it, and with 3 if e
 waiting after --timeout.`
 
 	return changeCommand(app, cmd, s, change{
-		verb: "retry",
-		apply: func(ctx context.Context, conn *pgx.Conn, s *selection) (changeResult, error) {
-			return retry(ctx, app, conn, s)
-		},
+		verb:  "retry",
+		apply: retry,
 	})
 }
 
