@@ -154,18 +154,10 @@ func (s *selection) findIn(ctx context.Context, conn *pgx.Conn, state states.Sta
 	return parts, s.noteWithdrawn(ctx, conn, filter)
 }
 
-// eventIDs returns the event id of each part.
-func (s *selection) eventIDs() (ids []int64) {
-	for _, part := range s.parts {
-		ids = append(ids, part.Event)
-	}
-	return ids
-}
-
 // String says how many events were found, and in which states.
 func (s *selection) String() string {
 	if s.withdraws { // The confirmation counts the deliveries.
-		return screen.Count(len(slices.Compact(s.eventIDs())), stateNoun(s.states[0]))
+		return screen.Count(len(states.EventIDs(s.parts)), stateNoun(s.states[0]))
 	}
 	var in []string
 	for _, state := range s.states {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -168,9 +167,7 @@ func createHTMLFile(cmd *cobra.Command, path string) (*htmlFile, error) {
 	}
 	file, err := os.CreateTemp(folder, ".outbox-bench-*.html")
 	if err != nil {
-		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
-			err = pathErr.Err // Omit the name of the temporary file.
-		}
+		err = cli.WithoutPath(err) // Omit the name of the temporary file.
 		return nil, fmt.Errorf("--html: cannot write to folder %s: %w", folder, err)
 	}
 	return &htmlFile{path, file}, nil

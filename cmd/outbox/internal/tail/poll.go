@@ -120,8 +120,7 @@ func (t *tail) newest(n int, read func(inspect.Scan) (inspect.Listing, error)) (
 			ids = append(ids, e.ID)
 		}
 	}
-	slices.Sort(ids)
-	ids = slices.Compact(ids)
+	ids = states.SortedUnique(ids)
 	return ids[max(0, len(ids)-n):], nil
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/events"
 	"github.com/outbox/outbox/cmd/outbox/internal/flagtype"
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -192,10 +193,8 @@ func (t *tail) run(ctx context.Context, follow bool) error {
 		if !follow {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if pause.For(ctx, interval) != nil {
 			return nil
-		case <-time.After(interval):
 		}
 	}
 }
