@@ -15,34 +15,30 @@ import (
 var distinctStates = []states.State{states.Pending, states.Held, states.Retrying, states.Dead, states.Published}
 
 // NoMatchHint explains why f has matched no event in the searched states. It also returns the
-// other states in which f matches.
+// other states in which f matches one of the newest events. The result only serves a hint, so a
+// failed search counts as no match.
 func NoMatchHint(ctx context.Context, conn *pgx.Conn, f inspect.Filter, searched ...states.State) (hint string, others []states.State) {
 	f.State = ""
 	if f == (inspect.Filter{}) {
 		return "", nil
 	}
-	others = slices.DeleteFunc(slices.Clone(distinctStates), func(s states.State) bool { return slices.Contains(searched, s) })
-	others = StatesWithMatches(ctx, conn, f, others...)
-	if len(others) > 0 {
-		return "the filter matches events that are " + JoinStates(others), others
-	}
-	return typeHint(f.EventType), nil
-}
-
-// StatesWithMatches returns those of the given states in which f matches one of the newest events.
-// The result only serves a hint, so a failed search counts as no match.
-func StatesWithMatches(ctx context.Context, conn *pgx.Conn, f inspect.Filter, wanted ...states.State) (matching []states.State) {
-	for _, state := range wanted {
+	for _, state := range distinctStates {
+		if slices.Contains(searched, state) {
+			continue
+		}
 		if f.ErrorContains != "" && (state == states.Pending || state == states.Held) {
 			continue // These have no error, and the search would read the whole backlog.
 		}
 		f.State = state
 		found, err := inspect.List(ctx, conn, f, states.Page{Limit: 1, Newest: true})
 		if err == nil && len(found.Events) > 0 {
-			matching = append(matching, state)
+			others = append(others, state)
 		}
 	}
-	return matching
+	if len(others) > 0 {
+		return "the filter matches events that are " + JoinStates(others), others
+	}
+	return typeHint(f.EventType), nil
 }
 
 // typeHint returns a hint if eventType has the syntax of --sink-types, or another pattern's.
