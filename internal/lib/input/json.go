@@ -42,35 +42,27 @@ func CheckJSON(text []byte) error {
 	return sanitise.Redacted(position(text, at)+": "+reason, err)
 }
 
-// CheckDepth returns an error if objects and arrays are nested more than limit levels deep.
+// CheckDepth returns an error if objects and arrays are nested more than limit levels deep. It
+// ignores brackets in strings.
 func CheckDepth(text []byte, limit int) error {
-	var value nesting
+	var depth int
+	var quoted, escaped bool
 	for at, c := range text {
-		value.feed(c)
-		if value.depth > limit {
+		switch {
+		case escaped:
+			escaped = false
+		case c == '"':
+			quoted = !quoted
+		case quoted:
+			escaped = c == '\\'
+		case c == '{', c == '[':
+			depth++
+		case c == '}', c == ']':
+			depth--
+		}
+		if depth > limit {
 			return fmt.Errorf("%s: the JSON is nested deeper than the limit of %d levels", position(text, at), limit)
 		}
 	}
 	return nil
-}
-
-// nesting tracks the nesting depth of JSON text byte by byte, and ignores brackets in strings.
-type nesting struct {
-	depth           int
-	quoted, escaped bool
-}
-
-func (n *nesting) feed(c byte) {
-	switch {
-	case n.escaped:
-		n.escaped = false
-	case c == '"':
-		n.quoted = !n.quoted
-	case n.quoted:
-		n.escaped = c == '\\'
-	case c == '{', c == '[':
-		n.depth++
-	case c == '}', c == ']':
-		n.depth--
-	}
 }
