@@ -12,18 +12,10 @@ import (
 // Count formats n with thousands separators, as in 1,284. Do not use it for ids.
 func Count(n int64) string {
 	s := strconv.FormatInt(n, 10)
-	first := len(strings.TrimPrefix(s, "-")) % 3
-	var b strings.Builder
-	for i, digit := range strings.TrimPrefix(s, "-") {
-		if i > 0 && i%3 == first {
-			b.WriteByte(',')
-		}
-		b.WriteRune(digit)
+	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
+		s = s[:i] + "," + s[i:]
 	}
-	if n < 0 {
-		return "-" + b.String()
-	}
-	return b.String()
+	return s
 }
 
 // AtMost is like [Count], but formats any n above bound as the bound with a plus sign: 10,000+.
