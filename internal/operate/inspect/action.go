@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/outbox/outbox/internal/group/stops"
 )
 
 // Verb is the kind of an operator's [Action].
@@ -54,10 +52,4 @@ func (d *Detail) Describe(a Action) string {
 		text += ": delivered"
 	}
 	return text
-}
-
-// GivenUp reports whether an operator has discarded the event for any of the given subscribers. The
-// empty name stands for the whole event.
-func (d *Detail) GivenUp(subscribers ...string) bool {
-	return slices.ContainsFunc(subscribers, func(name string) bool { return d.stops[name].State == stops.Discarded })
 }

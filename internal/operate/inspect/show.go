@@ -10,7 +10,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/group/stops"
 	"github.com/outbox/outbox/internal/operate/delivery"
 	"github.com/outbox/outbox/internal/operate/states"
 	"github.com/outbox/outbox/internal/operate/transaction"
@@ -49,8 +48,6 @@ type Detail struct {
 	Failures []Failure `json:"failures"`
 	// Actions lists the operators' actions on the event, such as retries.
 	Actions []Action `json:"actions"`
-
-	stops stops.Event
 }
 
 // Failure is one failed delivery attempt.
@@ -108,7 +105,7 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 
 	// A payload that is not an envelope has no aggregate key, so the error can be ignored.
 	envelope, _ := event.ParseEnvelope(s.Payload)
-	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt), stops: s.Stops}
+	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
 	d.AggregateKey = event.OwnKey(s.AggregateType, s.AggregateID, envelope.Metadata.AggregateKey)
 	if err := countLater(ctx, r, d); err != nil {
 		return nil, err
