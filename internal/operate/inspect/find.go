@@ -23,15 +23,11 @@ func Find(ctx context.Context, db transaction.DB, f Filter) ([]states.Part, erro
 	return FindOldest(ctx, db, f, math.MaxInt)
 }
 
-// FindOldest is like [Find], but stops after the oldest limit matching events. A negative limit
-// means no limit.
+// FindOldest is like [Find], but stops after the oldest limit matching events.
 func FindOldest(ctx context.Context, db transaction.DB, f Filter, limit int) (parts []states.Part, err error) {
 	defer errtext.Wrap(&err, "find events")
 	if err := f.Validate(); err != nil {
 		return nil, err
-	}
-	if limit < 0 {
-		limit = math.MaxInt
 	}
 	scan := func(
 		r *states.Roster, ctx context.Context, filter states.Filter, p states.Page, scanLimit int64, visit func(states.Event),
