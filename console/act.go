@@ -73,7 +73,7 @@ func (s submission) checkTyped(count string) error {
 
 // checkTypedEvents is [submission.checkTyped] for the events of parts. One event needs no typing.
 func (s submission) checkTypedEvents(parts []states.Part) error {
-	if count := len(eventIDs(parts)); count > 1 {
+	if count := len(states.EventIDs(parts)); count > 1 {
 		return s.checkTyped(strconv.Itoa(count))
 	}
 	return nil

@@ -45,7 +45,7 @@ func (c *Console) actOnEvents(ctx context.Context, s submission) (actionResult, 
 	case inspect.VerbRetry:
 		result.next, err = c.retry(ctx, s, parts)
 	case inspect.VerbResend:
-		result.events = len(eventIDs(parts))
+		result.events = len(states.EventIDs(parts))
 		result.next, err = c.resend(ctx, s, parts)
 	case inspect.VerbPass:
 		result.next, err = c.pass(ctx, s, parts)
@@ -114,7 +114,7 @@ func pageAfter(parts []states.Part, changed int, summary string) (string, error)
 	switch {
 	case changed == 0:
 		return "", errChanged
-	case len(eventIDs(parts)) == 1:
+	case len(states.EventIDs(parts)) == 1:
 		return eventLink(parts[0].Event), nil
 	}
 	return summary, nil

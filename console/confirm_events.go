@@ -33,7 +33,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 	if err != nil {
 		return err
 	}
-	selected := eventIDs(chosen.parts)
+	selected := states.EventIDs(chosen.parts)
 	if len(selected) == 0 {
 		return &pageError{http.StatusNotFound, "No event matches any more", strings.TrimSpace(nothingChanged + " " + chosen.skipped)}
 	}
@@ -47,7 +47,7 @@ func (c *Console) confirmEvents(ctx context.Context, v url.Values, p *confirmPag
 		}
 	}
 
-	ids := eventIDs(chosen.parts)
+	ids := states.EventIDs(chosen.parts)
 	oldest, err := inspect.Read(ctx, c.cfg.DB, ids[:min(maxSamples, len(ids))])
 	if err != nil {
 		return err

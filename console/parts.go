@@ -3,7 +3,6 @@ package console
 import (
 	"fmt"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -51,15 +50,4 @@ func decodeParts(texts []string) (parts []states.Part, err error) {
 		}
 	}
 	return parts, nil
-}
-
-// eventIDs returns the distinct event ids of parts, in ascending order. An event can have one part
-// for each subscriber.
-func eventIDs(parts []states.Part) []int64 {
-	ids := make([]int64, len(parts))
-	for i, part := range parts {
-		ids[i] = part.Event
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids)
 }

@@ -58,7 +58,7 @@ func (c *Console) resend(ctx context.Context, s submission, parts []states.Part)
 	var resent actions.Resent
 	hasWholeEvent := slices.ContainsFunc(parts, func(part states.Part) bool { return part.Subscriber == "" })
 	if hasWholeEvent || s.subscriber != "" {
-		resent, err = actions.Resend(ctx, c.cfg.DB, eventIDs(parts), s.subscriber, s.order)
+		resent, err = actions.Resend(ctx, c.cfg.DB, states.EventIDs(parts), s.subscriber, s.order)
 	} else {
 		resent, err = actions.ResendParts(ctx, c.cfg.DB, parts, s.order)
 	}

@@ -59,7 +59,7 @@ func (c *Console) choose(ctx context.Context, verb inspect.Verb, v url.Values) (
 		return s, err // The command would take the other deliveries too.
 	}
 	s.command = "outbox events " + string(verb)
-	for _, id := range eventIDs(parts) {
+	for _, id := range states.EventIDs(parts) {
 		s.command += " " + strconv.FormatInt(id, 10)
 	}
 	s.command += words.Flag("subscriber", v.Get("subscriber"))

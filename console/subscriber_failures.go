@@ -151,7 +151,7 @@ func (c *Console) showFailures(w http.ResponseWriter, r *http.Request) error {
 		parts = parts[:pageSize]
 		p.Older = fmt.Sprintf("failures?%s&after=%d", self, parts[pageSize-1].Event)
 	}
-	events, err := inspect.Read(r.Context(), c.cfg.DB, eventIDs(parts))
+	events, err := inspect.Read(r.Context(), c.cfg.DB, states.EventIDs(parts))
 	if err != nil {
 		return err
 	}

@@ -61,7 +61,7 @@ func (c *Console) chooseUndelivered(ctx context.Context, v url.Values) (selectio
 	if err != nil {
 		return s, err
 	}
-	listed := eventIDs(listedParts)
+	listed := states.EventIDs(listedParts)
 	if len(listed) > maxActionParts {
 		return s, &pageError{
 			status: http.StatusBadRequest,
@@ -84,11 +84,11 @@ func (c *Console) chooseUndelivered(ctx context.Context, v url.Values) (selectio
 	}
 	delivered, complete, err := inspect.FindDelivered(ctx, c.cfg.DB, f, len(parts))
 	if len(delivered) > 0 && f.State != states.InReplay {
-		s.warning = states.Number{N: int64(len(eventIDs(delivered))), AtLeast: !complete}.Of("matching event") +
+		s.warning = states.Number{N: int64(len(states.EventIDs(delivered))), AtLeast: !complete}.Of("matching event") +
 			" cannot be withdrawn from subscribers that already have them. The command names those, and `--state all` keeps them from replays. "
 	}
 	if len(unlisted) > 0 {
-		s.warning += "This leaves out " + words.Quantity(int64(len(eventIDs(unlisted))), "matching event") +
+		s.warning += "This leaves out " + words.Quantity(int64(len(states.EventIDs(unlisted))), "matching event") +
 			" that the list does not show. Such an event waits for a deploy, or another tab has it. The command below withdraws those too."
 	}
 	return s, err
