@@ -24,7 +24,6 @@ var templateFuncs = template.FuncMap{
 	"typeName":    typeName,
 	"advice":      advice,
 	"clockTime":   clockTime,
-	"exactTime":   exactTime,
 	"timeUntil":   timeUntil,
 	"date":        date,
 	"join":        strings.Join,
