@@ -1,6 +1,7 @@
 package status
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"unicode"
@@ -33,13 +34,13 @@ type failedDelivery struct {
 // recordFailures records retrying deliveries.
 func (f *facts) recordFailures(failures ...states.Failure) {
 	for _, failure := range failures {
-		searched := firstRunes(failure.LastError, searchedErrorLen)
+		searched := fmt.Sprintf("%.*s", searchedErrorLen, failure.LastError)
 		d := failedDelivery{
 			Failure:    failure,
 			lowerError: strings.ToLower(searched),
 			truncated:  len(searched) < len(failure.LastError),
 		}
-		d.LastError = firstRunes(searched, shownErrorLen)
+		d.LastError = fmt.Sprintf("%.*s", shownErrorLen, searched)
 		f.failures[d.First()] = d
 		for _, name := range d.Subscribers {
 			f.UsedAttempts[name] += d.RetryCount * int(d.Events)
@@ -183,24 +184,12 @@ func phrases(lastError string) (all []string) {
 
 // firstWords shortens phrase to at most shortPhraseLen characters, at a space if possible.
 func firstWords(phrase string) string {
-	short := firstRunes(phrase, shortPhraseLen)
+	short := fmt.Sprintf("%.*s", shortPhraseLen, phrase)
 	space := strings.LastIndexByte(short, ' ')
 	if short == phrase || space < 0 {
 		return short
 	}
 	return short[:space]
-}
-
-// firstRunes returns the first n characters of text. A shortened result is a copy, so that the long
-// original can be garbage collected.
-func firstRunes(text string, n int) string {
-	for offset := range text {
-		if n == 0 {
-			return strings.Clone(text[:offset])
-		}
-		n--
-	}
-	return text
 }
 
 func unprintable(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
