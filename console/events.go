@@ -422,7 +422,7 @@ func viewRow(e states.Event, o *status.Overview, now time.Time) eventRow {
 	v := eventRow{
 		Event:       e,
 		Error:       e.LastError,
-		MaxAttempts: o.Rates.MaxAttempts(),
+		MaxAttempts: o.Rates.MaxAttemptsOf(""),
 		BlockedText: "waits for",
 	}
 	if e.State == states.Published {

@@ -209,9 +209,7 @@ func (s failureStreak) isOutage(attempts int) bool {
 	return s.calls >= enough || s.calls > 0 && !s.afterSuccess && attempts >= enough
 }
 
-// MaxAttempts returns how many attempts an event gets before it becomes a dead letter, according to
-// the configuration that workers reported last. It returns 0 if that is unknown.
-func (r *Rates) MaxAttempts() int { return r.MaxAttemptsOf("") }
-
-// MaxAttemptsOf is like [Rates.MaxAttempts], but for one subscriber.
+// MaxAttemptsOf returns how many attempts an event gets before it becomes a dead letter, according
+// to the configuration that workers reported last. The empty name stands for the whole event. It
+// returns 0 if the number is unknown.
 func (r *Rates) MaxAttemptsOf(subscriber string) int { return r.scheduleOf(subscriber).Attempts }
