@@ -19,12 +19,7 @@ var errOwnPoller = errors.New(groups.OwnPoller + " stands for your own poller: s
 // takes the row failures in failed, and the parts of p that name the retired poller. It adds the
 // deliveries that the subscribers will attempt to r.
 func (r *retryResult) releaseAdopted(ctx context.Context, q *eventsdb.Queries, p partBatch, failed []int64) error {
-	var adopted []int64
-	for i, subscriber := range p.Subscribers {
-		if subscriber == groups.OwnPoller {
-			adopted = append(adopted, p.Ids[i])
-		}
-	}
+	adopted := eventsNaming(p, groups.OwnPoller)
 	if len(adopted)+len(failed) == 0 {
 		return nil
 	}

@@ -201,7 +201,7 @@ func lockFailed(ctx context.Context, q *eventsdb.Queries, p partBatch, onlyDead 
 	if err := q.LockEvents(ctx, p.Ids); err != nil {
 		return nil, err
 	}
-	rows, err := q.RowFailuresAmong(ctx, wholeEventIDs(p))
+	rows, err := q.RowFailuresAmong(ctx, eventsNaming(p, ""))
 	for _, r := range rows {
 		if r.Dead || !onlyDead {
 			ids = append(ids, r.ID)
@@ -210,10 +210,10 @@ func lockFailed(ctx context.Context, q *eventsdb.Queries, p partBatch, onlyDead 
 	return ids, err
 }
 
-// wholeEventIDs returns the ids of the parts in p that name no subscriber.
-func wholeEventIDs(p partBatch) (ids []int64) {
-	for i, subscriber := range p.Subscribers {
-		if subscriber == "" {
+// eventsNaming returns the event ids of the parts in p that name subscriber.
+func eventsNaming(p partBatch, subscriber string) (ids []int64) {
+	for i, name := range p.Subscribers {
+		if name == subscriber {
 			ids = append(ids, p.Ids[i])
 		}
 	}
