@@ -142,11 +142,7 @@ func Choose(ctx context.Context, db transaction.DB, ids []int64, state states.St
 		return nil, err
 	}
 
-	for _, id := range states.SortedUnique(ids) {
-		if !exists[id] {
-			stateErr.Missing = append(stateErr.Missing, id)
-		}
-	}
+	stateErr.Missing = slices.DeleteFunc(states.SortedUnique(ids), func(id int64) bool { return exists[id] })
 	if len(stateErr.Missing)+len(stateErr.Other) > 0 {
 		return nil, stateErr
 	}
