@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/traffic"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
@@ -97,14 +98,10 @@ func MeteredPool(t testing.TB, db *pgtest.DB) (*pgxpool.Pool, *traffic.Meter) {
 	t.Helper()
 	address, meter := db.Metered(t)
 	config, err := pgxpool.ParseConfig(address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	config.MaxConns = 1
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	t.Cleanup(pool.Close)
 	return pool, meter
 }

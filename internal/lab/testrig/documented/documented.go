@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/installed"
 )
 
@@ -71,9 +72,7 @@ func Command(t *testing.T, language, program string) *exec.Cmd {
 	case "rust":
 		rust := installed.File(t, "rust")
 		examples := filepath.Join(rust, "examples")
-		if err := os.MkdirAll(examples, 0o700); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, os.MkdirAll(examples, 0o700))
 		name := strings.TrimSuffix(filepath.Base(write(t, examples, "documented*.rs", program)), ".rs")
 		t.Cleanup(func() {
 			built, _ := filepath.Glob(filepath.Join(rust, "target", "debug", "examples", name+"*"))
@@ -99,14 +98,10 @@ func Java(t *testing.T, classPath, program string) *exec.Cmd {
 func write(t *testing.T, folder, pattern, text string) (name string) {
 	t.Helper()
 	file, err := os.CreateTemp(folder, pattern)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	t.Cleanup(func() { _ = os.Remove(file.Name()) })
 	_, err = file.WriteString(text)
 	err = cmp.Or(err, file.Close())
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	return file.Name()
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lib/words"
 )
 
@@ -66,9 +67,7 @@ func Code(t *testing.T, page string) map[string]map[string]string {
 func CheckExcerpt(t *testing.T, excerpt, pattern string) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	for _, file := range files {
 		if strings.Contains(words.SingleSpaced(Read(t, file)), words.SingleSpaced(excerpt)) {
 			return
@@ -81,9 +80,7 @@ func CheckExcerpt(t *testing.T, excerpt, pattern string) {
 func Read(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	return string(text)
 }
 

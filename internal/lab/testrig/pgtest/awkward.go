@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/installed"
 	"github.com/outbox/outbox/internal/tempdb/testdb"
 )
@@ -39,9 +40,7 @@ func (d *DB) SetDefaults(t testing.TB, settings ...string) {
 func (d *DB) BackslashEscapes(t testing.TB) (allowed bool) {
 	t.Helper()
 	err := d.Pool.QueryRow(t.Context(), "SELECT current_setting('server_version_num')::int < 190000").Scan(&allowed)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	return allowed
 }
 
@@ -55,9 +54,7 @@ func (d *DB) AsRole(t testing.TB) (role string, as *DB) {
 		d.Exec(t, "SET statement_timeout = 0; SET lock_timeout = 0; DROP OWNED BY "+role+" CASCADE; DROP ROLE "+role)
 	})
 	u, err := url.Parse(d.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	u.User = url.UserPassword(role, "secret")
 	return role, d.At(u.String())
 }
@@ -100,14 +97,10 @@ func Encoded(t testing.TB, encoding string) *DB {
 func (d *DB) Client(t testing.TB, program string, args ...string) (output string) {
 	t.Helper()
 	var folder string
-	if err := d.Pool.QueryRow(t.Context(), "SELECT setting FROM pg_config WHERE name = 'BINDIR'").Scan(&folder); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, d.Pool.QueryRow(t.Context(), "SELECT setting FROM pg_config WHERE name = 'BINDIR'").Scan(&folder))
 	path := installed.Program(t, filepath.Join(folder, program))
 	server, err := pgx.ParseConfig(d.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	// Use separate flags, because pg_repack does not accept a URL.
 	address := []string{"--host=" + server.Host, fmt.Sprint("--port=", server.Port), "--username=" + server.User, "--dbname=" + server.Database}
 	command := exec.CommandContext(t.Context(), path, append(address, args...)...)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/installed"
 )
 
@@ -52,14 +53,10 @@ func (b *PgBouncer) Tell(t testing.TB, command string) {
 	t.Helper()
 	for _, p := range b.processes {
 		conn, err := pgconn.Connect(t.Context(), p.socketURL("pgbouncer"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		err = conn.Exec(t.Context(), command).Close()
 		_ = conn.Close(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 	}
 }
 
@@ -88,14 +85,10 @@ func (d *DB) startBouncer(t testing.TB, host string, port int, settings []string
 	program := installed.Program(t, "pgbouncer", "/usr/sbin/pgbouncer")
 	// PgBouncer may run as another user, who could not access t.TempDir.
 	dir, err := os.MkdirTemp("", "pgbouncer")
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	server, err := pgconn.ParseConfig(d.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	password := ""
 	if server.Password != "" {
 		password = " password=" + server.Password
@@ -113,9 +106,7 @@ log_connections = 0
 log_disconnections = 0
 %[8]s
 `, server.Host, server.Port, server.User, password, host, dir, port, strings.Join(settings, "\n")), 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	p := &bouncerProcess{server: server, dir: dir, port: port, args: []string{program, config}}
 	if os.Geteuid() == 0 { // PgBouncer does not run as root
 		p.args = append(p.args, "-u", chownToUnprivileged(t, dir, config))
@@ -130,9 +121,7 @@ func (p *bouncerProcess) start(t testing.TB) {
 	command := exec.Command(p.args[0], p.args[1:]...)
 	command.Stderr = t.Output()
 	err := command.Start()
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	p.command = command
 	Eventually(t, func() error { // PgBouncer opens its TCP port before this socket.
 		conn, err := net.Dial("unix", filepath.Join(p.dir, fmt.Sprint(".s.PGSQL.", p.port)))
@@ -159,19 +148,13 @@ func (p *bouncerProcess) socketURL(database string) string {
 func reservePort(t testing.TB) int {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	defer listener.Close()
 	client, err := net.Dial("tcp", listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() })
 	server, err := listener.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	t.Cleanup(func() { _ = server.Close() })
 	return listener.Addr().(*net.TCPAddr).Port
 }
@@ -190,9 +173,7 @@ func chownToUnprivileged(t testing.TB, files ...string) (name string) {
 		for _, file := range files {
 			err = errors.Join(err, os.Chown(file, uid, gid))
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		return name
 	}
 	installed.Missing(t, "an unprivileged user for pgbouncer")

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/netcut"
 )
 
@@ -22,13 +23,9 @@ func (d *DB) Pooled(t testing.TB) string {
 	sessions := make(chan *pgconn.HijackedConn, 2)
 	for range cap(sessions) {
 		conn, err := pgconn.Connect(t.Context(), d.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		session, err := conn.Hijack()
-		if err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, err)
 		t.Cleanup(func() { _ = session.Conn.Close() })
 		sessions <- session
 	}
@@ -43,9 +40,7 @@ func (d *DB) Pooled(t testing.TB) string {
 func (d *DB) serveClients(t testing.TB, serve func(client net.Conn)) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	var running sync.WaitGroup
 	running.Go(func() {
 		for {
@@ -65,9 +60,7 @@ func (d *DB) serveClients(t testing.TB, serve func(client net.Conn)) string {
 	})
 	// The proxy closes the clients' connections when the test ends.
 	u, err := url.Parse(d.Through(t, netcut.New(t, "tcp", listener.Addr().String())))
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, err)
 	query := u.Query()
 	query.Set("sslmode", "disable")
 	u.RawQuery = query.Encode()
