@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
@@ -82,6 +83,34 @@ func TestProtect(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A branch's worker stays during a reset, and can lock Outbox's tables in any order.
+func TestResetCopySurvivesADeadlock(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.SetDefaults(t, "neon.endpoint_id = 'ep-staging'")
+	execSQL(t, db, "UPDATE events.outbox_meta SET production_endpoint = 'ep-production'")
+	insert(t, db, 1)
+	worker := db.Connect(t)
+	_, err := worker.Exec(t.Context(), `SET application_name = 'outbox/test'; SET deadlock_timeout = '10s';
+		BEGIN; LOCK events.outbox_subscriber IN ACCESS SHARE MODE`)
+	expect.NoError(t, err)
+
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		// If the worker is the victim after all, the reset has nothing to repeat.
+		_, _ = worker.Exec(t.Context(), `DO $$ BEGIN
+			WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP
+				PERFORM pg_sleep(0.01);
+			END LOOP;
+			LOCK events.outbox IN ACCESS SHARE MODE;
+		END $$`)
+		_, _ = worker.Exec(t.Context(), "ROLLBACK")
+	})
+	resetCopyOf(t, db, db.Name).succeeds(t)
+	reader.Wait()
+	eventually(t, db, 0, "SELECT count(*) FROM events.outbox")
 }
 
 // A story moves one database between endpoints. "on E" makes it a copy on that endpoint, or outside

@@ -14,9 +14,9 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/database"
 	"github.com/outbox/outbox/cmd/outbox/internal/screen"
 	"github.com/outbox/outbox/internal/lib/pause"
+	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
-	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/pg/schema"
 )
 
@@ -174,10 +174,9 @@ func checkSessions(ctx context.Context, q *eventsdb.Queries, isCopy bool) (event
 }
 
 // resetCopy deletes the events. Marking them as published is not enough, because --since and
-// replays deliver published events.
+// replays deliver published events. It can deadlock with a branch's workers, and then tries again.
 func resetCopy(ctx context.Context, conn *pgx.Conn) error {
-	err := pgsession.Within(ctx, conn, pgsession.Writing, func(tx pgx.Tx) error {
-		q := eventsdb.New(tx)
+	err := transaction.ChangeDeliveries(ctx, conn, func(_ pgx.Tx, q *eventsdb.Queries) error {
 		if err := q.TuneOperation(ctx, database.QueryTimeout.Milliseconds()); err != nil {
 			return err
 		}
