@@ -11,6 +11,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/admin"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lib/groups"
 	"github.com/outbox/outbox/internal/operate/actions"
@@ -147,19 +148,26 @@ func newDrainerOf(t *testing.T, cfg outbox.Config, eventType string) *outbox.Wor
 	return w
 }
 
-func TestUnnamedWorkerRetiresThePoller(t *testing.T) {
+func TestUnnamedWorkerReplacesThePoller(t *testing.T) {
 	p := adopted(t)
 	p.publishType("Paid", 2)
 	p.giveUp("id = 4")
+	early := newDrainerOf(t, outbox.Config{DatabaseURL: p.db.URL, Group: unnamed}, "Paid")
+	expect.Error(t, early.DryRun(t.Context()), "subscriber forget own-poller")
+	_, err := early.Drain(t.Context())
+	expect.Error(t, err, "subscriber forget own-poller")
+	p.rows(1, "id = 5 AND published_at IS NULL")
+
+	p.retirePoller()
 	w := p.start(outbox.Config{Group: unnamed}, "billing=Paid")
-	p.rows(1, "id = 5 AND published_at IS NOT NULL AND NOT EXISTS (SELECT FROM events.outbox_subscriber WHERE name = 'own-poller')")
+	p.rows(1, "id = 5 AND published_at IS NOT NULL")
 	p.stop(w)
 	p.exactly("billing", 1)
 	p.rows(3, untouchedDead)
 
 	// Naming the group leaves all dead letters dead, including the one whose type it does not
 	// subscribe to.
-	_, err := actions.RenameGroup(t.Context(), p.db.Pool, "", "billing")
+	_, err = actions.RenameGroup(t.Context(), p.db.Pool, "", "billing")
 	if err != nil {
 		t.Fatal(err)
 	}

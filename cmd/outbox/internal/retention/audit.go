@@ -28,7 +28,7 @@ func NewAuditCommand(app *cli.App) *cobra.Command {
 	sql := &cobra.Command{
 		Use:     "sql",
 		Short:   "Print the SQL of audit.events, for another migration tool",
-		Long:    "Print the SQL of audit.events, for another migration tool.\n\nFor goose, see " + manual.URL + "retention.md#keep-an-audit",
+		Long:    "Print the SQL of audit.events, for another migration tool.\n\nFor goose, see " + manual.URL + "retention.md",
 		Example: "  outbox audit sql > db/migrations/0043_audit.sql",
 		Args:    cli.NoArguments,
 		RunE:    func(*cobra.Command, []string) error { return app.Printf("%s", audit.SQL()) },
