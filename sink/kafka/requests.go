@@ -152,7 +152,7 @@ func (s *kafkaSink) sendRequest(ctx context.Context, batches []*batch) {
 		}
 		s.pool.updatePins(b)
 		if b.err == nil {
-			s.watch.Confirmed()
+			s.Confirmed()
 		}
 	}
 }

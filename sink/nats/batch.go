@@ -52,7 +52,7 @@ func (s *natsSink) publishBatch(messages []*client.Msg) (n int, err error) {
 		if err != nil {
 			return n, err
 		}
-		s.watch.Confirmed()
+		s.Confirmed()
 		n = int(ack.AckSequence) // acknowledgements are cumulative
 	}
 	ctx, cancel := context.WithTimeout(s.session.Load().ctx, responseTimeout)

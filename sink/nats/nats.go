@@ -79,7 +79,7 @@ type natsSink struct {
 	noBatchUntil atomic.Int64
 	session      atomic.Pointer[session]
 
-	watch     broker.Watch
+	broker.Watch
 	denials   denials
 	lookups   lookupCache
 	unchecked broker.Unchecked
@@ -158,7 +158,7 @@ func open(a *sink.Address, source string, userOpts []client.Option) (*natsSink, 
 	}
 
 	s.form = form
-	s.watch.Check = s.checkAttributes
+	s.Watch = broker.Watch{Send: s.publish, Check: s.checkAttributes}
 	s.sharing = &sharing{js: s.js, subject: cmp.Or(a.Path, defaultSubject), filter: s.filter}
 	openSinks.Store(s.sharing, nil)
 	var logged repeats.Log
@@ -264,17 +264,8 @@ func loginOptions(a *sink.Address) (opts []client.Option) {
 	return opts
 }
 
-// Handle publishes one event.
-func (s *natsSink) Handle(ctx context.Context, e *event.Event) error {
-	return s.watch.One(ctx, e, s.publish)
-}
-
-// HandleBatch publishes a batch of events, as a JetStream batch where possible. Otherwise each
-// event waits for the acknowledgement of the previous event of its aggregate.
-func (s *natsSink) HandleBatch(ctx context.Context, events []*event.Event) error {
-	return s.watch.Batch(ctx, events, s.publish)
-}
-
+// publish sends events, as a JetStream batch where possible. Otherwise each event waits for the
+// acknowledgement of the previous event of its aggregate.
 func (s *natsSink) publish(ctx context.Context, events []*event.Event) []error {
 	messages := make([]*client.Msg, len(events))
 	shared := groups.From(ctx) != "" || s.sharing.isShared(time.Now().Add(-sharingCacheTTL))
@@ -378,7 +369,7 @@ func (s *natsSink) send(ctx context.Context, e *event.Event, m *client.Msg) (wai
 		default:
 			s.logDuplicate(e, stored.Stream)
 		}
-		s.watch.Confirmed()
+		s.Confirmed()
 		return nil
 	}
 }
@@ -406,7 +397,7 @@ func (s *natsSink) awaitAck(ctx context.Context, ack jetstream.PubAckFuture, sen
 
 // Close closes the connection. Deliveries that still wait for the server fail, as do later ones.
 func (s *natsSink) Close() {
-	s.watch.Close()
+	s.Watch.Close()
 	openSinks.Delete(s.sharing)
 	broker.Close(s.conn.Close)
 	s.session.Load().end()

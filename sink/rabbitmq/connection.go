@@ -137,7 +137,7 @@ func (c *connection) awaitConfirmation(ch *channel, m *outgoing, confirmation *a
 		return c.trials.recordRejection(m.key, maxKeyBackoff, dispatch.Blocked(err))
 	}
 
-	s.watch.Confirmed()
+	s.Confirmed()
 	if ch != c.channel {
 		c.trials.recordSuccess(m)
 	}

@@ -73,7 +73,7 @@ type rabbitSink struct {
 	name     string
 	prepare  func(*connection) error // called for each new connection
 
-	watch     broker.Watch
+	broker.Watch
 	unchecked broker.Unchecked
 	// hasLowSizeLimit is set once the broker has rejected a message on the shared channel as too
 	// large. New connections then no longer rely on assumedSafeSize.
@@ -100,7 +100,7 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*rabbit
 		name:     a.String(),
 		prepare:  (*connection).prepare,
 	}
-	s.watch.Check = s.form.Check
+	s.Watch = broker.Watch{Send: s.publish, Check: s.form.Check}
 
 	s.create = values.Word(a.Text("create")) == "exchange"
 	if !s.create {
@@ -167,19 +167,10 @@ func newConfigFunc(a *sink.Address, external bool, configure func(*amqp.Config))
 	}
 }
 
-// Handle publishes one event.
-func (s *rabbitSink) Handle(ctx context.Context, e *event.Event) error {
-	return s.watch.One(ctx, e, s.publish)
-}
-
-// HandleBatch publishes a batch of events. Each event waits for the confirmation of the previous
-// event of its aggregate, unless the option pipeline is set.
-func (s *rabbitSink) HandleBatch(ctx context.Context, events []*event.Event) error {
-	return s.watch.Batch(ctx, events, s.publish)
-}
-
-// publish sends events, and returns an error or nil for each. It never reconnects within a batch,
-// because later events could then overtake those that were lost with the old connection.
+// publish sends events, and returns an error or nil for each. Each event waits for the confirmation
+// of the previous event of its aggregate, unless the option pipeline is set. publish never
+// reconnects within a batch, because later events could then overtake those that were lost with the
+// old connection.
 func (s *rabbitSink) publish(ctx context.Context, events []*event.Event) []error {
 	c, err := s.connect()
 	if err != nil {
@@ -329,7 +320,7 @@ func describeError(err error) error {
 
 // Close closes the connection. Deliveries that still wait for the broker fail, as do later ones.
 func (s *rabbitSink) Close() {
-	s.watch.Close()
+	s.Watch.Close()
 	s.cancel() // interrupts a dial, which holds the lock that disconnect needs
 	broker.Close(s.disconnect)
 }

@@ -142,7 +142,7 @@ func (s *redisSink) addAtomically(ctx context.Context, c *connection, entries []
 	for i, e := range entries {
 		switch {
 		case errs[i] == nil:
-			s.watch.Confirmed()
+			s.Confirmed()
 		case !retryAborted || !client.IsExecAbortError(errs[i]):
 			e.err = s.classify(e.stream, errs[i])
 		}

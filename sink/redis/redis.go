@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -9,7 +8,6 @@ import (
 	client "github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 
-	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
 	"github.com/outbox/outbox/sink/message"
@@ -56,7 +54,7 @@ type redisSink struct {
 	form      message.Form
 	name      string
 
-	watch     broker.Watch
+	broker.Watch
 	unchecked broker.Unchecked
 	caughtUp  atomic.Bool // whether the last WAIT found enough replicas
 }
@@ -72,7 +70,7 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 		form:      message.NewForm("ce_", source, a.Choice("format", message.Formats...)),
 		name:      a.String(),
 	}
-	s.watch.Check = s.form.Check
+	s.Watch = broker.Watch{Send: s.add, Check: s.form.Check}
 	orderErr := broker.CheckOrder(a, a.Text("stream"))
 	err = errors.Join(streamErr, orderErr, err, a.Err())
 	if err != nil {
@@ -81,23 +79,13 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 	return s, nil
 }
 
-// Handle adds one event.
-func (s *redisSink) Handle(ctx context.Context, e *event.Event) error {
-	return s.watch.One(ctx, e, s.add)
-}
-
-// HandleBatch adds a batch of events.
-func (s *redisSink) HandleBatch(ctx context.Context, events []*event.Event) error {
-	return s.watch.Batch(ctx, events, s.add)
-}
-
 // Quiet disables the log of the go-redis client for the whole process. The sink's errors carry the
 // same information.
 func Quiet() { logging.Disable() }
 
 // Close closes the connections. Deliveries that still wait for Redis fail, as do later ones.
 func (s *redisSink) Close() {
-	s.watch.Close()
+	s.Watch.Close()
 	broker.Close(s.connector.close)
 }
 

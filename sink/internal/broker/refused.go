@@ -9,11 +9,11 @@ import (
 )
 
 // sendChecked is a [Send] that fails the events that [Watch.Check] refuses. It withholds the later
-// events of their aggregates, and passes the others to send.
-func (w *Watch) sendChecked(ctx context.Context, events []*event.Event, send Send) []error {
+// events of their aggregates, and passes the others to [Watch.Send].
+func (w *Watch) sendChecked(ctx context.Context, events []*event.Event) []error {
 	refused := func(e *event.Event) bool { return w.Check(e) != nil }
 	if w.Check == nil || !slices.ContainsFunc(events, refused) {
-		return send(ctx, events)
+		return w.Send(ctx, events)
 	}
 
 	errs := make([]error, len(events))
@@ -30,7 +30,7 @@ func (w *Watch) sendChecked(ctx context.Context, events []*event.Event, send Sen
 		}
 	}
 	if len(passed) > 0 {
-		for n, err := range send(ctx, passed) {
+		for n, err := range w.Send(ctx, passed) {
 			errs[indexes[n]] = err
 		}
 	}

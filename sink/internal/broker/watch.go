@@ -38,8 +38,10 @@ var ErrClosed = errors.New("the sink is closed")
 
 // Watch runs the deliveries of a sink, and keeps an unresponsive broker from blocking a shutdown.
 // It cancels a delivery if the sink is closed, or if the worker is stopping and the broker confirms
-// nothing for silenceTimeout. The zero value is ready to use.
+// nothing for silenceTimeout. A sink embeds it to become a [dispatch.BatchHandler].
 type Watch struct {
+	// Send is the sink's own part of a delivery.
+	Send Send
 	// Check returns an error for an event that the sink must not send. Optional.
 	Check func(*event.Event) error
 
@@ -63,14 +65,14 @@ func (w *Watch) Close() {
 // Confirmed records that the broker has acknowledged a message, and so is still making progress.
 func (w *Watch) Confirmed() { w.confirmed.Add(1) }
 
-// One delivers e through send. It implements a sink's Handle.
-func (w *Watch) One(ctx context.Context, e *event.Event, send Send) error {
-	return w.run(ctx, func(ctx context.Context) error { return w.sendChecked(ctx, []*event.Event{e}, send)[0] })
+// Handle delivers one event.
+func (w *Watch) Handle(ctx context.Context, e *event.Event) error {
+	return w.run(ctx, func(ctx context.Context) error { return w.sendChecked(ctx, []*event.Event{e})[0] })
 }
 
-// Batch delivers events through send. It implements a sink's HandleBatch.
-func (w *Watch) Batch(ctx context.Context, events []*event.Event, send Send) error {
-	return w.run(ctx, func(ctx context.Context) error { return listResults(events, w.sendChecked(ctx, events, send)) })
+// HandleBatch delivers a batch of events, in order within each aggregate.
+func (w *Watch) HandleBatch(ctx context.Context, events []*event.Event) error {
+	return w.run(ctx, func(ctx context.Context) error { return listResults(events, w.sendChecked(ctx, events)) })
 }
 
 // listResults returns the results of a [Send] as a [dispatch.BatchError], or nil if all events were

@@ -21,7 +21,7 @@ func TestStopWaitsWhileTheBrokerConfirms(t *testing.T) {
 		time.AfterFunc(time.Minute, stop)
 		var w Watch
 		began := time.Now()
-		err := w.One(handlerctx.WithShutdown(run, run), nil, func(ctx context.Context, _ []*event.Event) []error {
+		w.Send = func(ctx context.Context, _ []*event.Event) []error {
 			time.Sleep(time.Minute) // silence before the stop does not count
 			for range 7 {
 				time.Sleep(700 * time.Millisecond)
@@ -29,7 +29,8 @@ func TestStopWaitsWhileTheBrokerConfirms(t *testing.T) {
 			}
 			<-ctx.Done()
 			return []error{nil}
-		})
+		}
+		err := w.Handle(handlerctx.WithShutdown(run, run), nil)
 		if took := time.Since(began); dispatch.ScopeOf(err) != dispatch.ScopeReceiver || took != 66*time.Second {
 			t.Errorf("after %s: %v", took, err)
 		}
@@ -37,9 +38,8 @@ func TestStopWaitsWhileTheBrokerConfirms(t *testing.T) {
 }
 
 func TestPanicOfAClient(t *testing.T) {
-	err := new(Watch).Batch(t.Context(), nil, func(context.Context, []*event.Event) []error {
-		panic("client")
-	})
+	w := Watch{Send: func(context.Context, []*event.Event) []error { panic("client") }}
+	err := w.HandleBatch(t.Context(), nil)
 	if err == nil || err.Error() != "panic: client" {
 		t.Error(err)
 	}
