@@ -24,7 +24,7 @@ var legalTopic = regexp.MustCompile(fmt.Sprintf(`^[a-zA-Z0-9._-]{1,%d}$`, maxTop
 // and that the sink may write to at least one matching topic. If the topic name has a placeholder,
 // the topics of some events can still be missing or compacted.
 func (s *kafkaSink) Check(ctx context.Context) error {
-	s.unchecked.Set(nil)
+	s.SetUnchecked(nil)
 	if !legalTopic.MatchString(s.topic.Pattern("_")) {
 		return s.invalidTopic()
 	}
@@ -53,7 +53,7 @@ func (s *kafkaSink) Check(ctx context.Context) error {
 	case !allows(topics[0], kmsg.ACLOperationWrite):
 		unchecked = append(unchecked, "whether the user may write to topic "+pattern)
 	}
-	s.unchecked.Set(append(unchecked, "whether each partition has as many replicas as min.insync.replicas demands"))
+	s.SetUnchecked(append(unchecked, "whether each partition has as many replicas as min.insync.replicas demands"))
 	return nil
 }
 
@@ -88,9 +88,6 @@ func (s *kafkaSink) checkProducerID(ctx context.Context) error {
 	}
 	return noProducerID(refusal)
 }
-
-// Unchecked lists the conditions that the latest [kafkaSink.Check] did not verify.
-func (s *kafkaSink) Unchecked() []string { return s.unchecked.List() }
 
 // findTopics returns the existing topics that match the address. It returns an error if there are
 // none, unless the option create is set.

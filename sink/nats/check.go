@@ -13,9 +13,10 @@ import (
 )
 
 // Check verifies that the server responds, accepts the credentials, and has a stream for the
-// subject. With the option create it creates a missing stream, except in a dry run.
+// subject. With the option create it creates a missing stream, except in a dry run. NATS offers no
+// way to test the permission to publish without publishing.
 func (s *natsSink) Check(ctx context.Context) error {
-	s.unchecked.Set(nil)
+	s.SetUnchecked(nil)
 	if slices.Contains(strings.Split(s.filter, "."), "") {
 		return fmt.Errorf("%s: the subject has an empty part: remove a dot from the path", s)
 	}
@@ -27,13 +28,9 @@ func (s *natsSink) Check(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.errPrefix, err)
 	}
-	s.unchecked.Set(append(unchecked, "whether the user may publish to "+s.filter))
+	s.SetUnchecked(append(unchecked, "whether the user may publish to "+s.filter))
 	return nil
 }
-
-// Unchecked lists the conditions that the latest [natsSink.Check] did not verify. NATS offers no
-// way to test the permission to publish without publishing.
-func (s *natsSink) Unchecked() []string { return s.unchecked.List() }
 
 // findStream returns the name of a stream that captures some of the sink's subjects. With the
 // option create it creates a missing stream. The name is empty if the user may not list streams.

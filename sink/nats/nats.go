@@ -80,9 +80,9 @@ type natsSink struct {
 	session      atomic.Pointer[session]
 
 	broker.Watch
-	denials   denials
-	lookups   lookupCache
-	unchecked broker.Unchecked
+	broker.PartialCheck
+	denials denials
+	lookups lookupCache
 
 	// sharing and logDuplicate are nil if the natsSink only provides the connection of a source.
 	sharing      *sharing

@@ -12,9 +12,10 @@ import (
 )
 
 // Check verifies that the broker responds, accepts the credentials, and has the exchange or the
-// queue that the address names.
+// queue that the address names. AMQP reveals permissions and bindings only to a client that
+// publishes.
 func (s *rabbitSink) Check(ctx context.Context) error {
-	s.unchecked.Set(nil)
+	s.SetUnchecked(nil)
 	if err := s.checkOptions(); err != nil {
 		return fmt.Errorf("%s: %w", s, err)
 	}
@@ -28,7 +29,7 @@ func (s *rabbitSink) Check(ctx context.Context) error {
 			check = c.checkQueue
 		}
 		unchecked, err := check()
-		s.unchecked.Set(unchecked)
+		s.SetUnchecked(unchecked)
 		return err
 	})
 	if err != nil {
@@ -36,10 +37,6 @@ func (s *rabbitSink) Check(ctx context.Context) error {
 	}
 	return nil
 }
-
-// Unchecked lists the conditions that the latest [rabbitSink.Check] did not verify. AMQP reveals
-// permissions and bindings only to a client that publishes.
-func (s *rabbitSink) Unchecked() []string { return s.unchecked.List() }
 
 // checkOptions returns an error if the options would make every delivery fail.
 func (s *rabbitSink) checkOptions() error {

@@ -74,7 +74,7 @@ type rabbitSink struct {
 	prepare  func(*connection) error // called for each new connection
 
 	broker.Watch
-	unchecked broker.Unchecked
+	broker.PartialCheck
 	// hasLowSizeLimit is set once the broker has rejected a message on the shared channel as too
 	// large. New connections then no longer rely on assumedSafeSize.
 	hasLowSizeLimit atomic.Bool

@@ -18,7 +18,7 @@ const replicaCheckTimeout = time.Second
 // Check verifies that Redis responds, accepts the credentials, is a primary with enough replicas,
 // and lets the user add entries.
 func (s *redisSink) Check(ctx context.Context) error {
-	s.unchecked.Set(nil)
+	s.SetUnchecked(nil)
 	if s.stream.Pattern("_") == "" {
 		return fmt.Errorf("%s: option stream is empty, so all events go to a key without a name: name a stream, or leave the option out", s)
 	}
@@ -28,7 +28,7 @@ func (s *redisSink) Check(ctx context.Context) error {
 			return err
 		}
 		unchecked, err := s.check(ctx, c)
-		s.unchecked.Set(unchecked)
+		s.SetUnchecked(unchecked)
 		s.connector.release(c, err != nil)
 		return err
 	})
@@ -37,9 +37,6 @@ func (s *redisSink) Check(ctx context.Context) error {
 	}
 	return nil
 }
-
-// Unchecked lists the conditions that the latest [redisSink.Check] did not verify.
-func (s *redisSink) Unchecked() []string { return s.unchecked.List() }
 
 func (s *redisSink) check(ctx context.Context, c *connection) (unchecked []string, _ error) {
 	if c.isReplica {

@@ -55,8 +55,8 @@ type redisSink struct {
 	name      string
 
 	broker.Watch
-	unchecked broker.Unchecked
-	caughtUp  atomic.Bool // whether the last WAIT found enough replicas
+	broker.PartialCheck
+	caughtUp atomic.Bool // whether the last WAIT found enough replicas
 }
 
 func open(a *sink.Address, source string, configure func(*client.UniversalOptions)) (*redisSink, error) {

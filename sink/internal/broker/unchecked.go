@@ -5,23 +5,23 @@ import (
 	"sync"
 )
 
-// Unchecked holds the conditions that a sink's latest Check did not verify: see
-// [sink.PartialChecker]. The zero value is ready, and safe for concurrent use.
-type Unchecked struct {
+// PartialCheck holds the conditions that a sink's latest Check did not verify. A sink embeds it to
+// become a [sink.PartialChecker]. The zero value is ready, and safe for concurrent use.
+type PartialCheck struct {
 	mu         sync.Mutex
 	conditions []string
 }
 
-// Set replaces the conditions.
-func (u *Unchecked) Set(conditions []string) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.conditions = conditions
+// SetUnchecked replaces the conditions.
+func (p *PartialCheck) SetUnchecked(conditions []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.conditions = conditions
 }
 
-// List returns the conditions.
-func (u *Unchecked) List() []string {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return slices.Clone(u.conditions)
+// Unchecked returns the conditions.
+func (p *PartialCheck) Unchecked() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.conditions)
 }
