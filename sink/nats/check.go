@@ -10,6 +10,8 @@ import (
 
 	client "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/outbox/outbox/internal/lib/pause"
 )
 
 // Check verifies that the server responds, accepts the credentials, and has a stream for the
@@ -60,13 +62,9 @@ func (s *natsSink) findStream(ctx context.Context) (name string, _ error) {
 func (s *natsSink) awaitConnection(ctx context.Context) error {
 	before := s.connectFailures.Load() // ignore earlier failures: the server may have recovered
 	for !s.conn.IsConnected() {
-		select {
-		case <-ctx.Done():
+		err := pause.For(ctx, 20*time.Millisecond)
+		if err != nil || s.connectFailures.Load() > before+int64(s.serverCount) {
 			return s.connectionError()
-		case <-time.After(20 * time.Millisecond):
-			if s.connectFailures.Load() > before+int64(s.serverCount) {
-				return s.connectionError()
-			}
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	client "github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lib/pause"
 	"github.com/outbox/outbox/internal/lib/repeats"
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/cloudevent"
@@ -192,12 +193,8 @@ func (r *reader) Next(ctx context.Context, b *message.Batch) error {
 		return r.readPending(ctx, b)
 	}
 	if len(r.streams) == 0 {
-		select {
-		case <-ctx.Done():
-		case <-time.After(message.IdleWait):
-			r.nextScanAt = time.Time{}
-		}
-		return ctx.Err()
+		r.nextScanAt = time.Time{} // the next call scans again
+		return pause.For(ctx, message.IdleWait)
 	}
 
 	streams, err := r.read(ctx, r.streams, ">", message.IdleWait)
