@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/outbox/outbox/event"
+	"github.com/outbox/outbox/internal/lib/jsonscan"
 	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
@@ -179,12 +180,7 @@ func textOf(value json.RawMessage) string {
 	if len(value) < 2 || value[0] != '"' {
 		return string(value)
 	}
-	if bytes.IndexByte(value, '\\') < 0 {
-		return string(value[1 : len(value)-1])
-	}
-	var text string
-	_ = json.Unmarshal(value, &text) // the value is valid JSON
-	return text
+	return jsonscan.Unquote(value)
 }
 
 // lostSurrogate reports whether decoding value into text lost an unpaired surrogate. encoding/json
