@@ -15,12 +15,6 @@ import (
 	"github.com/outbox/outbox/internal/lib/signature"
 )
 
-// defaultWebhookPermanent returns the default of [WebhookConfig.Permanent]: 410 Gone, 413 Content
-// Too Large and 422 Unprocessable Content.
-func defaultWebhookPermanent() []int {
-	return []int{http.StatusGone, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
-}
-
 // CheckPermanent returns an error if status is not allowed in [WebhookConfig].Permanent. Only a 4xx
 // status that can be caused by the event itself is allowed.
 func CheckPermanent(status int) error {
@@ -38,10 +32,10 @@ func CheckPermanent(status int) error {
 }
 
 // permanentStatuses validates and copies [WebhookConfig].Permanent. A nil slice selects the
-// default.
+// default: 410 Gone, 413 Content Too Large and 422 Unprocessable Content.
 func permanentStatuses(given []int) ([]int, error) {
 	if given == nil {
-		given = defaultWebhookPermanent()
+		given = []int{http.StatusGone, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
 	}
 	var errs []error
 	for _, status := range given {

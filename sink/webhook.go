@@ -143,7 +143,7 @@ type Webhook struct {
 	timeout         time.Duration // 0 unless it was configured
 	connections     *connections
 	log             zerolog.Logger
-	warnedOfGone    *atomic.Bool
+	warnedOfGone    atomic.Bool
 }
 
 // NewWebhook returns a webhook, or an error that lists every problem with cfg. It does not connect.
@@ -182,7 +182,6 @@ func NewWebhook(cfg WebhookConfig) (*Webhook, error) {
 		timeout:         cfg.Timeout,
 		connections:     newConnections(cfg.Transport, concurrency, maxAge),
 		log:             cfg.Log,
-		warnedOfGone:    new(atomic.Bool),
 		header:          header,
 	}
 
