@@ -22,11 +22,8 @@ import (
 	"github.com/outbox/outbox/internal/pg/schema"
 )
 
-// The root package re-exports and documents these errors.
-var (
-	ErrNotMigrated = errors.New("the outbox schema is not up to date")
-	ErrStandby     = pgsession.ErrStandby
-)
+// ErrNotMigrated is re-exported and documented by the root package.
+var ErrNotMigrated = errors.New("the outbox schema is not up to date")
 
 // Needs lists the optional features of a worker that require further privileges.
 type Needs struct {
@@ -152,7 +149,7 @@ func checkServer(ctx context.Context, q *eventsdb.Queries) error {
 	case state.ServerMajor < schema.OldestServer:
 		return schema.CheckServer(state.ServerMajor)
 	case state.InRecovery:
-		return fmt.Errorf("%w: connect to the primary (with several hosts, add target_session_attrs=read-write)", ErrStandby)
+		return fmt.Errorf("%w: connect to the primary (with several hosts, add target_session_attrs=read-write)", pgsession.ErrStandby)
 	case !state.Versioned:
 		return fmt.Errorf("%w: %w", ErrNotMigrated, Unmigrated(state))
 	}
