@@ -129,7 +129,8 @@ func (w *Worker) startTasks(
 	tasks.Go(func() { db.monitor.Run(ctx) })
 	tasks.Go(func() { recorder.Run(ctx) })
 	if o := w.cfg.Observer; o.Sampled != nil {
-		tasks.Go(func() { sampler.Run(ctx, db.Pool, w.cfg.Group, o.SampleInterval, w.cfg.Retention, p.Keeper, o.Sampled) })
+		count := sampler.NewCounter(db.Pool, w.cfg.Group, w.cfg.Retention)
+		tasks.Go(func() { sampler.Run(ctx, o.SampleInterval, p.Keeper, count, o.Sampled) })
 	}
 	for _, task := range extra {
 		tasks.Go(func() { task(ctx) })

@@ -16,7 +16,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 func secondSample(t *testing.T, db *pgtest.DB, group, change string) traffic.Reading {
 	t.Helper()
 	pool, meter := backlogs.MeteredPool(t, db)
-	count := counter(pool, group, 0)
+	count := NewCounter(pool, group, 0)
 	for _, sql := range []string{"", change} {
 		db.Exec(t, sql)
 		meter.Reset()
@@ -68,7 +68,7 @@ func TestSampleCountsWaitsThatOutliveTheRetention(t *testing.T) {
 		INSERT INTO events.outbox_mark VALUES ('ledger', 1, B'1'::bit(1024))`)
 	const day = 24 * time.Hour
 	for retention, want := range map[time.Duration]int64{0: 1, 7 * day: 2, 90 * day: 0} {
-		count := counter(db.Pool, "billing", retention)
+		count := NewCounter(db.Pool, "billing", retention)
 		for range 2 { // The second sample repeats the first one's result.
 			got, err := count(t.Context())
 			if err != nil || got.ExpiredWaiting != want {

@@ -22,24 +22,6 @@ import (
 // sampleTimeout limits one count of the backlog.
 const sampleTimeout = 15 * time.Second
 
-// sampler counts only while this worker is the leader among its group's replicas.
-type sampler struct {
-	interval time.Duration
-	isLeader func() bool
-	count    func(context.Context) (admin.Backlog, error)
-	sampled  func(admin.Backlog, error)
-}
-
-// Run passes the backlog of group to sampled once per interval while isLeader returns true, until
-// ctx is done. A retention of 0 stands for the archive's default.
-func Run(
-	ctx context.Context, pool pgsession.Pool, group string, interval, retention time.Duration,
-	isLeader func() bool, sampled func(admin.Backlog, error),
-) {
-	s := sampler{interval: interval, isLeader: isLeader, count: counter(pool, group, retention), sampled: sampled}
-	s.run(ctx)
-}
-
 // waitsInterval is the time between two searches for waiting events that have outlived the
 // retention. A search reads many events, and its result changes slowly.
 const waitsInterval = 10 * time.Minute
@@ -50,9 +32,12 @@ var growingResults = []string{
 	eventsdb.CountUnmarked, eventsdb.CountOwed, eventsdb.CountDeliveries,
 }
 
-// counter returns a function that counts the backlog, and downloads only what has changed since its
-// last call.
-func counter(pool pgsession.Pool, group string, retention time.Duration) func(context.Context) (admin.Backlog, error) {
+// Counter counts a group's backlog.
+type Counter func(context.Context) (admin.Backlog, error)
+
+// NewCounter returns a counter that downloads only what has changed since its last call. A
+// retention of 0 stands for the archive's default.
+func NewCounter(pool pgsession.Pool, group string, retention time.Duration) Counter {
 	rows := delta.Cache{Only: growingResults}
 	oldest := eventsdb.ExpiredWaitsParams{
 		After:       math.MinInt64,
@@ -82,19 +67,19 @@ func counter(pool pgsession.Pool, group string, retention time.Duration) func(co
 // check runs no query.
 const leaderCheckInterval = time.Second
 
-// run samples once per interval until ctx is done. It takes the first sample as soon as this worker
-// becomes the leader.
-func (s *sampler) run(ctx context.Context) {
-	tick := time.NewTicker(min(leaderCheckInterval, s.interval))
+// Run passes the backlog to sampled once per interval until ctx is done. It counts only while this
+// worker is the leader among its group's replicas, and begins as soon as it becomes the leader.
+func Run(ctx context.Context, interval time.Duration, isLeader func() bool, count Counter, sampled func(admin.Backlog, error)) {
+	tick := time.NewTicker(min(leaderCheckInterval, interval))
 	defer tick.Stop()
 	var next time.Time
 	for {
 		now := time.Now()
-		if !s.isLeader() {
+		if !isLeader() {
 			next = now
 		} else if !now.Before(next) {
-			next = now.Add(s.interval)
-			s.sample(ctx)
+			next = now.Add(interval)
+			sample(ctx, count, sampled)
 		}
 		select {
 		case <-ctx.Done():
@@ -104,11 +89,11 @@ func (s *sampler) run(ctx context.Context) {
 	}
 }
 
-func (s *sampler) sample(ctx context.Context) {
+func sample(ctx context.Context, count Counter, sampled func(admin.Backlog, error)) {
 	countCtx, cancel := context.WithTimeoutCause(ctx, sampleTimeout, fmt.Errorf("it took longer than %s", sampleTimeout))
 	defer cancel()
-	b, err := s.count(countCtx)
+	b, err := count(countCtx)
 	if ctx.Err() == nil {
-		s.sampled(b, err)
+		sampled(b, err)
 	}
 }

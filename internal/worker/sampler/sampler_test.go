@@ -17,25 +17,21 @@ func TestSampler(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var owner atomic.Bool
 		var samples, failures atomic.Int64
-		s := &sampler{
-			interval: time.Minute,
-			isLeader: owner.Load,
-			// The database does not respond.
-			count: func(ctx context.Context) (admin.Backlog, error) {
-				<-ctx.Done()
-				return admin.Backlog{}, context.Cause(ctx)
-			},
-			sampled: func(_ admin.Backlog, err error) {
-				samples.Add(1)
-				if err != nil && !errors.Is(err, context.Canceled) {
-					failures.Add(1)
-				}
-			},
+		// The database does not respond.
+		count := func(ctx context.Context) (admin.Backlog, error) {
+			<-ctx.Done()
+			return admin.Backlog{}, context.Cause(ctx)
+		}
+		sampled := func(_ admin.Backlog, err error) {
+			samples.Add(1)
+			if err != nil && !errors.Is(err, context.Canceled) {
+				failures.Add(1)
+			}
 		}
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			s.run(ctx)
+			Run(ctx, time.Minute, owner.Load, count, sampled)
 		}()
 		// Offset by half a tick, so that the checks below never coincide with the sampler's ticks.
 		time.Sleep(2*sampleTimeout + leaderCheckInterval/2)
