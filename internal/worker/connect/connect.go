@@ -7,6 +7,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,9 +76,7 @@ func New(ctx context.Context, cfg Config) (*Database, error) {
 		return nil, err
 	}
 	db.main = db.Shared.Config().ConnConfig
-	if db.direct == nil {
-		db.direct = db.main
-	}
+	db.direct = cmp.Or(db.direct, db.main)
 	db.mainLogins.Credentials = db.credentialsAt(db.main)
 	db.directLogins.Credentials = db.credentialsAt(db.direct)
 	return db, nil
