@@ -12,9 +12,17 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// TestConversions migrates the states that only past releases wrote. The files in
-// testdata/conversions/writer describe the events. 36dec8d has written deliveries.sql, 2e0f8cf
-// drop.sql, and 8984b64d moves.sql.
+// TestConversions migrates the states that only past releases wrote. The dumps never change.
+// Commit e0ac1a8e has the programs that wrote them.
+//
+//   - deliveries.sql, of 36dec8d, has seven events that have failed for only some of the subscribers
+//     mail, ledger and crm. A payload names each subscriber's error. crm has never succeeded, so
+//     its name is stored nowhere. An operator has retried event 5.
+//   - drop.sql, of 2e0f8cf, has a named and the unnamed group that were stopped while they dropped
+//     the types Refund_*. Each has a replay of the events 1 to 3, and the pending events 4 to 7.
+//   - moves.sql, of 8984b64d, has types that moved out of a wildcard in the unnamed group, and in
+//     two steps in a named group. The takers have handled the events 1 and 2, and failed 3. The
+//     events 4 and 5 are pending.
 func TestConversions(t *testing.T) {
 	t.Parallel()
 	allDead := admin.Filter{State: admin.Dead}
