@@ -43,6 +43,7 @@ var disturbances = []disturbance{
 }
 
 func TestServicePool(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	t.Parallel()
 	crossPairs(t, false)
 }

@@ -3,6 +3,8 @@ package deploys
 import (
 	"strings"
 	"testing"
+
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 )
 
 // stories holds the steps of histories that have failed before, or that state a rule. Each plays in
@@ -217,6 +219,7 @@ func (s *stage) teller(t *testing.T) func(name, story string) {
 }
 
 func TestStories(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Histories)
 	s := newStage(t)
 	defer s.wait()
 	tell := s.teller(t)
