@@ -3,7 +3,8 @@
 -- last part adds triggers, and makes publishers wait for a moment.
 --
 -- Workers of schema 28 can keep running. They still use outbox_delivery, outbox_advance,
--- moved_types and moved_except, so those stay.
+-- moved_types and moved_except, so those stay. Only the last part locks a table against them. A
+-- worker that an earlier lock had stopped would keep the locks that the last part needs.
 
 -- +goose Up
 SET LOCAL lock_timeout = '1s';
@@ -948,34 +949,14 @@ END
 $$;
 -- +goose StatementEnd
 
-CREATE OR REPLACE TRIGGER outbox_follow_failure
-AFTER INSERT ON events.outbox_owed
-REFERENCING NEW TABLE AS changed
-FOR EACH STATEMENT
-EXECUTE FUNCTION events.outbox_follow_failure();
-
-CREATE OR REPLACE TRIGGER outbox_follow_changed_failure
-AFTER UPDATE ON events.outbox_owed
-REFERENCING OLD TABLE AS former NEW TABLE AS changed
-FOR EACH STATEMENT
-EXECUTE FUNCTION events.outbox_follow_failure();
-
-CREATE OR REPLACE TRIGGER outbox_follow_ended_failure
-AFTER DELETE ON events.outbox_owed
-REFERENCING OLD TABLE AS changed
-FOR EACH STATEMENT
-WHEN (pg_trigger_depth() = 0) -- not for the cascade of a deleted event
-EXECUTE FUNCTION events.outbox_follow_failure();
-
-CREATE OR REPLACE TRIGGER outbox_hand_over_columns
-BEFORE INSERT OR UPDATE OF since OR DELETE ON events.outbox_subscriber
-FOR EACH ROW
-EXECUTE FUNCTION events.outbox_hand_over_columns();
-
+-- Operators' commands wait from here on, so dead letters and the log stay as they are.
 -- Adopted dead letters become owed rows, unless the columns belong to a row reader.
 -- +goose StatementBegin
 DO $$
 BEGIN
+    LOCK TABLE events.outbox_action IN SHARE MODE;
+    PERFORM FROM events.outbox_subscriber s -- none of these may become a row reader meanwhile
+    WHERE s.group_name = '' AND s.since < 'infinity' AND s.missing_since IS NULL FOR SHARE;
     IF (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) THEN
         INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward,
                                         retry_count, last_error, next_retry_at)
@@ -990,10 +971,10 @@ BEGIN
                OR e.id <= (SELECT m.adopted_up_to FROM events.outbox_meta m))
         ON CONFLICT DO NOTHING;
         PERFORM events.outbox_mirror(ARRAY(
-            SELECT w.outbox_id FROM events.outbox_owed w
+            SELECT w.outbox_id FROM events.outbox_owed w WHERE w.next_retry_at = 'infinity'
             UNION ALL
             SELECT e.id FROM events.outbox e
-            WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL));
+            WHERE e.published_at IS NULL AND e.next_retry_at = 'infinity'));
     END IF;
 END
 $$;
@@ -1113,7 +1094,9 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM events.outbox_action a WHERE NOT a.stored) THEN
+    -- The first part also runs before the column `stored` exists, and so reads it from JSON.
+    IF NOT EXISTS (SELECT FROM events.outbox_action a WHERE NOT to_jsonb(a) @> '{"stored": true}')
+    THEN
         RETURN;
     END IF;
     PERFORM pg_advisory_xact_lock(x'726f7374'::int, 0); -- "rost": no deploy runs meanwhile
@@ -1140,7 +1123,7 @@ BEGIN
             FROM events.outbox_action a
             CROSS JOIN unnest(a.outbox_ids, a.subscribers) d (id, name)
             JOIN events.outbox e ON e.id = d.id
-            WHERE NOT a.stored
+            WHERE NOT to_jsonb(a) @> '{"stored": true}'
               AND a.verb IN ('pass', 'discard', 'retry', 'resend', 'restore', 'end')
             GROUP BY a.id, a.done_at, d.name, e.event_type),
         records AS (
@@ -1310,7 +1293,6 @@ END
 $$;
 -- +goose StatementEnd
 
-ALTER TABLE events.outbox_action ADD COLUMN IF NOT EXISTS stored BOOLEAN NOT NULL DEFAULT false;
 -- +goose StatementBegin
 DO $$
 BEGIN
@@ -1319,8 +1301,8 @@ END
 $$;
 -- +goose StatementEnd
 
--- 7. Requests, the order of commits, and the keys of scheduled events. db/schema explains these
--- objects.
+-- 7. Triggers, requests, the order of commits, and the keys of scheduled events. db/schema explains
+-- these objects.
 --
 -- Publishers and workers lock these tables in any order. So each try gets all locks or releases
 -- them within a second, before PostgreSQL would end a publisher for a deadlock. The last lock waits
@@ -1340,7 +1322,9 @@ BEGIN
             LOCK TABLE events.outbox IN SHARE ROW EXCLUSIVE MODE;
             last_try := try = 10;
             SET LOCAL lock_timeout = '40ms';
-            LOCK TABLE events.outbox_scheduled IN SHARE ROW EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_scheduled, events.outbox_subscriber
+                IN SHARE ROW EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_action IN ACCESS EXCLUSIVE MODE;
             SET LOCAL lock_timeout = '400ms';
             LOCK TABLE events.outbox_owed, events.outbox_mark, events.outbox_subscription
                 IN ACCESS EXCLUSIVE MODE;
@@ -1357,6 +1341,7 @@ $$;
 -- +goose StatementEnd
 SET LOCAL lock_timeout = '1s';
 
+ALTER TABLE events.outbox_action ADD COLUMN IF NOT EXISTS stored BOOLEAN NOT NULL DEFAULT false;
 ALTER TABLE events.outbox_owed ADD COLUMN IF NOT EXISTS request UUID,
     ADD COLUMN IF NOT EXISTS stopped_type TEXT;
 CREATE INDEX IF NOT EXISTS outbox_owed_dead_idx
@@ -1365,6 +1350,46 @@ WHERE next_retry_at = 'infinity' AND COALESCE(stopped_type, '') >= '';
 ALTER TABLE events.outbox_mark ADD COLUMN IF NOT EXISTS served BIT(1024);
 ALTER TABLE events.outbox_subscription
 ADD COLUMN IF NOT EXISTS served INT8MULTIRANGE NOT NULL DEFAULT '{}';
+
+CREATE OR REPLACE TRIGGER outbox_follow_failure
+AFTER INSERT ON events.outbox_owed
+REFERENCING NEW TABLE AS changed
+FOR EACH STATEMENT
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE OR REPLACE TRIGGER outbox_follow_changed_failure
+AFTER UPDATE ON events.outbox_owed
+REFERENCING OLD TABLE AS former NEW TABLE AS changed
+FOR EACH STATEMENT
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE OR REPLACE TRIGGER outbox_follow_ended_failure
+AFTER DELETE ON events.outbox_owed
+REFERENCING OLD TABLE AS changed
+FOR EACH STATEMENT
+WHEN (pg_trigger_depth() = 0) -- not for the cascade of a deleted event
+EXECUTE FUNCTION events.outbox_follow_failure();
+
+CREATE OR REPLACE TRIGGER outbox_hand_over_columns
+BEFORE INSERT OR UPDATE OF since OR DELETE ON events.outbox_subscriber
+FOR EACH ROW
+EXECUTE FUNCTION events.outbox_hand_over_columns();
+
+-- The retry columns lack the retries, and the dead letters that workers have made meanwhile.
+-- +goose StatementBegin
+DO $$
+BEGIN
+    IF (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) THEN
+        PERFORM events.outbox_mirror(ARRAY(
+            SELECT e.id FROM events.outbox_owed w JOIN events.outbox e ON e.id = w.outbox_id
+            WHERE e.published_at IS NULL AND e.next_retry_at IS NULL
+            UNION ALL
+            SELECT e.id FROM events.outbox e
+            WHERE e.published_at IS NULL AND e.next_retry_at < 'infinity'));
+    END IF;
+END
+$$;
+-- +goose StatementEnd
 
 CREATE OR REPLACE TRIGGER outbox_assign_request
 BEFORE INSERT ON events.outbox_owed

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/worker/preflight"
@@ -203,6 +204,32 @@ func TestGroupsMigrateBesideOtherSessions(t *testing.T) {
 			t.Fatalf("with %s first: %v", first, err)
 		}
 	}
+}
+
+// Migration 29 takes the locks that stop workers in one step, which it can give up and try again. A
+// worker that waited for an earlier lock would keep its own, and the migration could not finish.
+func TestWorkersRunUntilTheLastLocksOf29(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	down(t, db, 28)
+	vacuum := db.Connect(t)
+	_, err := vacuum.Exec(t.Context(), "BEGIN; LOCK events.outbox_scheduled IN SHARE UPDATE EXCLUSIVE MODE")
+	expect.NoError(t, err)
+	target := config(t, db)
+	ended := make(chan error, 1)
+	go func() { ended <- migrations.Up(t.Context(), target, nil) }()
+
+	_, err = vacuum.Exec(t.Context(), `SET LOCAL statement_timeout = '1min'; DO $$ BEGIN
+		WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.005); END LOOP;
+		END $$;
+		LOCK events.outbox, events.outbox_owed, events.outbox_mark, events.outbox_receipt, events.outbox_subscriber,
+			events.outbox_subscription, events.outbox_period, events.outbox_attempt IN ROW EXCLUSIVE MODE NOWAIT;
+		LOCK events.outbox_action IN ACCESS SHARE MODE NOWAIT`)
+	if err != nil {
+		t.Errorf("a worker would wait: %v", err)
+	}
+	_, err = vacuum.Exec(t.Context(), "ROLLBACK")
+	expect.NoError(t, errors.Join(err, <-ended))
 }
 
 // A worker holds one table, and needs events.outbox while the rollback waits for the first.
