@@ -122,7 +122,7 @@ func TestRedisFollowsItsAddress(t *testing.T) {
 	events := numbered(10, 1, "order")
 	var primary atomic.Pointer[Broker]
 	primary.Store(old)
-	s, _ := openWith(t, old.Address, redis.SchemeWith(func(o *redisclient.UniversalOptions) {
+	s, _ := openWith(t, old.Address+"?replicas=0", redis.SchemeWith(func(o *redisclient.UniversalOptions) {
 		o.Dialer = func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", primary.Load().server) }
 	}))
 	sendUntilTaken(t, s, events[0])

@@ -283,18 +283,21 @@ func TestReplayForSubscriberThatIsBehind(t *testing.T) {
 		s.awaitStatus("all published", func(o *status.Overview) bool { return o.OldestAt == nil })
 		return w, a, b
 	}
-	replay := func(s scene, a, b *subscriber) {
+	leaveBehind := func(s scene, a *subscriber) {
 		s.publish("A", aggregates, 6, 8)
 		s.expect(a, aggregates, upTo(8)...)
+	}
+	replay := func(s scene, b *subscriber) error {
 		_, err := actions.Replay(s.Context(), s.db.Pool, s.stored(b), actions.ReplayOptions{Since: time.Now().Add(-time.Hour)})
-		s.must(err)
+		return err
 	}
 	t.Run("paused", func(t *testing.T) {
 		inGroups(t, func(s scene) {
 			w, a, b := begin(s)
 			w.stop()
 			s.startPaused(b, a)
-			replay(s, a, b)
+			leaveBehind(s, a)
+			s.must(replay(s, b))
 			s.resume(b)
 			s.expect(b, aggregates, append(upTo(5), upTo(8)...)...)
 		})
@@ -303,8 +306,10 @@ func TestReplayForSubscriberThatIsBehind(t *testing.T) {
 		inGroups(t, func(s scene) {
 			_, a, b := begin(s)
 			release := s.stall(b)
-			replay(s, a, b)
+			leaveBehind(s, a)
+			s.await("a refusal beside the stalled calls", func() bool { return errors.Is(replay(s, b), actions.ErrRunningCall) })
 			release()
+			s.must(replay(s, b))
 			// Until the worker learns of the replay, it continues with 6, 7 and 8.
 			for aggregate := range aggregates {
 				var before int
