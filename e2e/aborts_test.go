@@ -12,6 +12,7 @@ import (
 
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/tempdb/temppg"
 )
 
@@ -20,6 +21,7 @@ const deadLetter = "id IN (SELECT outbox_id FROM events.outbox_owed WHERE next_r
 // A transaction is repeated only so often. So an event that is at fault becomes a dead letter, even
 // if no other event succeeds in the meantime.
 func TestEventThatAlwaysAborts(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	t.Parallel()
 	server := passwordServer(t)
 	for name, c := range map[string]struct {

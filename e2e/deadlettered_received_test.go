@@ -9,6 +9,7 @@ import (
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
 )
@@ -48,6 +49,7 @@ func diesAtRelay(t *testing.T, db *pgtest.DB, eventType string) (dead bool) {
 
 // A received event that a relay skips is a dead letter only if no other group takes care of it.
 func TestReceivedEventThatAnotherGroupHandles(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race, tier.Pooler)
 	t.Parallel()
 	accepts := []outbox.SubscribeOption{outbox.WithReceived(true)}
 	declines := []outbox.SubscribeOption{outbox.WithReceived(false)}

@@ -11,6 +11,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/documented"
 	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
+	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/migrations"
 )
 
@@ -117,6 +118,7 @@ func TestResetCopySurvivesADeadlock(t *testing.T) {
 // Neon. "sends" and "waits" publish an event, and say what a worker with the documented grants
 // does.
 func TestOutboxBelongsToItsFirstEndpoint(t *testing.T) {
+	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
 	for name, story := range map[string]string{
 		"a branch":                      "on a; sends; kept; on b; waits; on; waits; on a; sends",
