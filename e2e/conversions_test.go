@@ -15,9 +15,9 @@ import (
 // TestConversions migrates the states that only past releases wrote. The dumps never change.
 // Commit e0ac1a8e has the programs that wrote them.
 //
-//   - deliveries.sql, of 36dec8d, has seven events that have failed for only some of the subscribers
-//     mail, ledger and crm. A payload names each subscriber's error. crm has never succeeded, so
-//     its name is stored nowhere. An operator has retried event 5.
+//   - deliveries.sql, of 36dec8d, has seven events that have failed for only some of the
+//     subscribers mail, ledger and crm. A payload names each subscriber's error. crm has never
+//     succeeded, so its name is stored nowhere. An operator has retried event 5.
 //   - drop.sql, of 2e0f8cf, has a named and the unnamed group that were stopped while they dropped
 //     the types Refund_*. Each has a replay of the events 1 to 3, and the pending events 4 to 7.
 //   - moves.sql, of 8984b64d, has types that moved out of a wildcard in the unnamed group, and in

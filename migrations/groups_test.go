@@ -197,9 +197,8 @@ func TestGroupsMigrateBesideOtherSessions(t *testing.T) {
 		}
 		ended := make(chan error, 1)
 		go func() { ended <- migrations.Up(t.Context(), longDeadlockTimeout, nil) }()
-		_, err := other.Exec(t.Context(), `SET LOCAL statement_timeout = '1min'; SET LOCAL deadlock_timeout = '900ms'; DO $$ BEGIN
-			WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.005); END LOOP;
-			END $$; LOCK `+strings.Join(tables, ", ")+" IN ROW EXCLUSIVE MODE; COMMIT")
+		_, err := other.Exec(t.Context(), "SET LOCAL statement_timeout = '1min'; SET LOCAL deadlock_timeout = '900ms';"+
+			pgtest.AwaitWaiter+"LOCK "+strings.Join(tables, ", ")+" IN ROW EXCLUSIVE MODE; COMMIT")
 		if err := errors.Join(err, <-ended); err != nil {
 			t.Fatalf("with %s first: %v", first, err)
 		}
@@ -219,9 +218,7 @@ func TestWorkersRunUntilTheLastLocksOf29(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- migrations.Up(t.Context(), target, nil) }()
 
-	_, err = vacuum.Exec(t.Context(), `SET LOCAL statement_timeout = '1min'; DO $$ BEGIN
-		WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.005); END LOOP;
-		END $$;
+	_, err = vacuum.Exec(t.Context(), "SET LOCAL statement_timeout = '1min';"+pgtest.AwaitWaiter+`
 		LOCK events.outbox, events.outbox_owed, events.outbox_mark, events.outbox_receipt, events.outbox_subscriber,
 			events.outbox_subscription, events.outbox_period, events.outbox_attempt IN ROW EXCLUSIVE MODE NOWAIT;
 		LOCK events.outbox_action IN ACCESS SHARE MODE NOWAIT`)
@@ -249,9 +246,8 @@ func TestDownOf29BesideAWorker(t *testing.T) {
 			_, err := migrations.Down(t.Context(), target)
 			ended <- err
 		}()
-		_, err := worker.Exec(t.Context(), `SET LOCAL statement_timeout = '1min'; DO $$ BEGIN
-			WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.005); END LOOP;
-			END $$; LOCK events.outbox IN ACCESS SHARE MODE; COMMIT`)
+		_, err := worker.Exec(t.Context(), "SET LOCAL statement_timeout = '1min';"+
+			pgtest.AwaitWaiter+"LOCK events.outbox IN ACCESS SHARE MODE; COMMIT")
 		if err := errors.Join(err, <-ended); err != nil {
 			t.Errorf("with %s first: %v", first, err)
 		}

@@ -25,6 +25,9 @@ const (
 	gooseNoTransaction = "-- +goose NO TRANSACTION\n"
 )
 
+// addedGuards begin the Down sections of released files, which lack them and cannot change.
+var addedGuards = map[int64]string{adoptionVersion: refuseUnpublished, protectVersion: refuseProtected}
+
 // readSources returns the migrations after version from, up to version to.
 func readSources(from, to int) ([]source, error) {
 	if from < 0 || to > Latest || from >= to {
@@ -38,10 +41,10 @@ func readSources(from, to int) ([]source, error) {
 		}
 		text = withoutParameters(text)
 		if step.Version == adoptionVersion {
-			text = strings.Replace(withRefusalAdvice(text), gooseDown, gooseDown+enclose(refuseUnpublished), 1)
+			text = withRefusalAdvice(text)
 		}
-		if step.Version == protectVersion { // The released file has no guard, and cannot change.
-			text = strings.Replace(text, gooseDown, gooseDown+enclose(refuseProtected), 1)
+		if guard, ok := addedGuards[step.Version]; ok {
+			text = strings.Replace(text, gooseDown, gooseDown+enclose(guard), 1)
 		}
 		up, down, _ := strings.Cut(text, gooseDown)
 		list = append(list, source{

@@ -150,7 +150,8 @@ func (g Group) DeadLetters(t testing.TB, db *DB, subscribe func(w *outbox.Worker
 	<-ended
 	err = errors.Join(runErr, err)
 	if err == nil && config.Audit {
-		// Unlike Run, a drain does not end before it has copied the events that other groups finished.
+		// Unlike Run, a drain does not end before it has copied the events that other groups
+		// finished.
 		_, err = w.Drain(t.Context())
 	}
 	if err != nil {

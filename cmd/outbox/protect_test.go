@@ -101,12 +101,7 @@ func TestResetCopySurvivesADeadlock(t *testing.T) {
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		// If the worker is the victim after all, the reset has nothing to repeat.
-		_, _ = worker.Exec(t.Context(), `DO $$ BEGIN
-			WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP
-				PERFORM pg_sleep(0.01);
-			END LOOP;
-			LOCK events.outbox IN ACCESS SHARE MODE;
-		END $$`)
+		_, _ = worker.Exec(t.Context(), pgtest.AwaitWaiter+"LOCK events.outbox IN ACCESS SHARE MODE")
 		_, _ = worker.Exec(t.Context(), "ROLLBACK")
 	})
 	resetCopyOf(t, db, db.Name).succeeds(t)

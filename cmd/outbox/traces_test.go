@@ -331,8 +331,8 @@ func TestTracesThatNobodyAskedFor(t *testing.T) {
 	}
 }
 
-// An unsupported value is one warning, and the command does its work. It still exports spans, unless
-// the value concerns their destination.
+// An unsupported value is one warning, and the command does its work. It still exports spans,
+// unless the value concerns their destination.
 func TestWrongTracesVariables(t *testing.T) {
 	tier.In(t, tier.Slow)
 	t.Parallel()

@@ -1,5 +1,6 @@
 // Transactional handles an event exactly once, in a transaction that the handler begins itself.
-// docs/handlers.md#writing-to-the-database has the rules, and examples/README.md describes the output.
+// docs/handlers.md#writing-to-the-database has the rules, and examples/README.md describes the
+// output.
 package main
 
 import (

@@ -351,7 +351,8 @@ func consume(t *testing.T, b *Broker, db outbox.Querier) (end func()) {
 	}
 }
 
-// answerless is a database whose answers are lost after the commit, once an event meets a condition.
+// answerless is a database whose answers are lost after the commit, once an event meets a
+// condition.
 type answerless struct {
 	*pgtest.DB
 	condition string

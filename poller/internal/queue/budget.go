@@ -125,8 +125,8 @@ func (ls *Lanes) madeRoom() bool {
 	return true
 }
 
-// Room returns how many bytes of new events the subscriber may fetch for itself, and how many it may
-// accept from a fetch that it shares. limited is false if there is no [Budget].
+// Room returns how many bytes of new events the subscriber may fetch for itself, and how many it
+// may accept from a fetch that it shares. limited is false if there is no [Budget].
 func (ls *Lanes) Room() (own, shared int, limited bool) {
 	if ls.limits.Budget == nil {
 		return 0, 0, false

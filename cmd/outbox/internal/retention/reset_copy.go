@@ -177,6 +177,7 @@ func checkSessions(ctx context.Context, q *eventsdb.Queries, isCopy bool) (event
 // replays deliver published events. It can deadlock with a branch's workers, and then tries again.
 func resetCopy(ctx context.Context, conn *pgx.Conn) error {
 	err := transaction.ChangeDeliveries(ctx, conn, func(_ pgx.Tx, q *eventsdb.Queries) error {
+		// TRUNCATE waits for all readers, so the usual lock timeout is too short.
 		if err := q.TuneOperation(ctx, database.QueryTimeout.Milliseconds()); err != nil {
 			return err
 		}

@@ -36,7 +36,8 @@ type config struct {
 
 // readConfig reads the OTEL_* variables that enable tracing, and checks those that the SDK would
 // silently misread. As the specification requires, enums are case-insensitive, and an unsupported
-// value counts as unset. But spans never go to a default destination in place of an unsupported one.
+// value counts as unset. But spans never go to a default destination in place of an unsupported
+// one.
 // https://opentelemetry.io/docs/specs/otel/configuration/sdk-environment-variables/
 func readConfig(environment map[string]string) config {
 	c := config{corrected: make(map[string]string)}

@@ -17,6 +17,13 @@ import (
 	"github.com/outbox/outbox/internal/tempdb/testdb"
 )
 
+// AwaitWaiter is SQL that returns when another session waits for a lock of the one that runs it.
+const AwaitWaiter = `DO $$ BEGIN
+	WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP
+		PERFORM pg_sleep(0.005);
+	END LOOP;
+END $$;`
+
 // Exec runs SQL as the superuser, and fails the test on an error.
 func (d *DB) Exec(t testing.TB, sql string, args ...any) {
 	t.Helper()
