@@ -7,7 +7,7 @@ require (
 	github.com/google/uuid v1.6.0
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/common v0.75.0
-	github.com/prometheus/prometheus v0.317.0
+	github.com/prometheus/prometheus v0.317.1
 	github.com/rs/zerolog v1.36.0
 	github.com/outbox/outbox v0.0.0
 	github.com/outbox/outbox/metrics v0.0.0-00010101000000-000000000000
