@@ -48,6 +48,7 @@ func loseCommitsUnderLoad(t *testing.T, o outage, random *rand.Rand) {
 	before := poolAt(t, o.server.URL("postgres"))
 	mustExec(t, before, "CREATE TABLE booked (position serial, subscriber text, event bigint)")
 	o.prepare()
+	before.Reset() // The primary may have been restarted.
 
 	// Until the loss has begun, the handlers stop at a random event, so that work is left.
 	pauseAt := 1 + random.Int64N(backlog/2)
