@@ -236,6 +236,9 @@ func checkActions(t *testing.T, s *planChecker, d *pgtest.DB) {
 		{"FirstSince", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.FirstSince(ctx, eventsdb.FirstSinceParams{Subscriber: "mail", Since: recently}))
 		}, []string{"outbox_event_type_occurred_idx", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_owed_due_idx", "outbox_stopped_pkey"}, 400},
+		{"WithinReplay", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.WithinReplay(ctx, eventsdb.WithinReplayParams{Ids: ids(1, few), Since: recently}))
+		}, []string{"outbox_pkey", "outbox_aggregate_idx"}, 200},
 		{"ExpandPast", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return q.ExpandPast(ctx, eventsdb.ExpandPastParams{Ids: ids(1_001, few), Subscribers: mailEach})
 		}, []string{"outbox_pkey", "outbox_owed_pkey", "outbox_owed_aggregate_idx", "outbox_aggregate_idx", "outbox_subscriber_pkey", "outbox_stopped_pkey", "outbox_mark_pkey"}, 5000},

@@ -96,6 +96,12 @@ func TestHolds(t *testing.T) {
 			s.results <- nil
 			s.expect(2, 3, 4)
 		},
+		"a call of an event from before its time does not stop a replay": func(s *passScene) {
+			_, err := actions.Replay(s.t.Context(), s.db.Pool, s.mail, actions.ReplayOptions{Since: time.Now(), Wait: 3 * time.Second})
+			s.must(err)
+			s.results <- nil
+			s.expect(2, 3, 4)
+		},
 		"a replay repeats no event that waits": func(s *passScene) {
 			result := make(chan error, 1)
 			go func() {

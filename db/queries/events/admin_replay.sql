@@ -120,6 +120,25 @@ WHERE stop.state IS NOT NULL OR (o.next_retry_at IS NULL OR NOT o.id <@ s.withhe
 GROUP BY o.aggregate_type, o.aggregate_id
 ORDER BY min(o.id);
 
+-- name: WithinReplay :many
+-- Returns those of the given events that a replay since the given time can reach: the event, or an
+-- earlier one of its aggregate, occurred at or after that time.
+-- Indexes: outbox_pkey, outbox_aggregate_idx.
+SELECT c.id
+FROM events.outbox c
+CROSS JOIN LATERAL (
+    SELECT 1
+    FROM events.outbox o
+    WHERE o.aggregate_type = ANY (ARRAY[c.aggregate_type])
+        AND o.aggregate_id = c.aggregate_id
+        AND o.id <= c.id
+        AND o.occurred_at >= sqlc.arg(since)::timestamptz
+    ORDER BY o.aggregate_type DESC, o.id DESC
+    LIMIT 1
+) reached
+WHERE c.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+ORDER BY c.id;
+
 -- name: ReplayFrom :exec
 -- Writes an onward row for each given aggregate, on its first replayable event at or after its
 -- entry in from_ids. FOR KEY SHARE waits for a concurrent archive run, so that a deleted event is

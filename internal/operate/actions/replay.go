@@ -28,8 +28,8 @@ var ErrReplayTooLarge = errors.New("more events than the limit")
 // that the replay would then repeat.
 var ErrSilentWorker = errors.New("a worker of the subscriber does not respond, or belongs to an earlier release: nothing was replayed")
 
-// ErrRunningCall is returned if a call outlasts the hold of a replay. Its event would be handled
-// twice, or before the earlier events of its aggregate.
+// ErrRunningCall is returned if a call outlasts the hold of a replay that can reach its event. The
+// event would be handled twice, or before the earlier events of its aggregate.
 var ErrRunningCall = errors.New("nothing was replayed: pause the subscriber until the call has ended, or restart the worker if it hangs")
 
 // ReplayOptions configures [Replay].
@@ -98,8 +98,8 @@ func ReplayWithProgress(
 	if len(h.Silent) > 0 {
 		return done, ErrSilentWorker
 	}
-	if len(h.Calls) > 0 {
-		return done, fmt.Errorf("the subscriber is still handling event %d, so %w", h.Calls[0].Event, ErrRunningCall)
+	if err := o.checkCalls(ctx, q, h.Calls); err != nil {
+		return done, err
 	}
 	if !o.DryRun {
 		// The subscriber is done with an event that has a receipt, so the replay must include it.
@@ -185,6 +185,15 @@ func (o ReplayOptions) replayBatch(ctx context.Context, q *eventsdb.Queries, act
 		return err
 	}
 	return Order{By: o.By, About: p.Subscriber}.record(ctx, q, action, inspect.VerbReplay, nil)
+}
+
+// checkCalls returns [ErrRunningCall] if the replay can reach the event of one of the calls.
+func (o ReplayOptions) checkCalls(ctx context.Context, q *eventsdb.Queries, calls []states.Part) error {
+	within, err := q.WithinReplay(ctx, eventsdb.WithinReplayParams{Ids: states.EventIDs(calls), Since: o.since()})
+	if len(within) > 0 {
+		return fmt.Errorf("the subscriber is still handling event %d, so %w", within[0], ErrRunningCall)
+	}
+	return err
 }
 
 // checkLimit returns [ErrReplayTooLarge] if the replay would exceed o.Limit.

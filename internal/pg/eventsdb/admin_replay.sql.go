@@ -489,3 +489,48 @@ func (q *Queries) ReplayFrom(ctx context.Context, arg ReplayFromParams) error {
 	)
 	return err
 }
+
+const WithinReplay = `-- name: WithinReplay :many
+SELECT c.id
+FROM events.outbox c
+CROSS JOIN LATERAL (
+    SELECT 1
+    FROM events.outbox o
+    WHERE o.aggregate_type = ANY (ARRAY[c.aggregate_type])
+        AND o.aggregate_id = c.aggregate_id
+        AND o.id <= c.id
+        AND o.occurred_at >= $1::timestamptz
+    ORDER BY o.aggregate_type DESC, o.id DESC
+    LIMIT 1
+) reached
+WHERE c.id = ANY ((SELECT $2::bigint[])::bigint[])
+ORDER BY c.id
+`
+
+type WithinReplayParams struct {
+	Since pgtype.Timestamptz
+	Ids   []int64
+}
+
+// Returns those of the given events that a replay since the given time can reach: the event, or an
+// earlier one of its aggregate, occurred at or after that time.
+// Indexes: outbox_pkey, outbox_aggregate_idx.
+func (q *Queries) WithinReplay(ctx context.Context, arg WithinReplayParams) ([]int64, error) {
+	rows, err := q.db.Query(ctx, WithinReplay, arg.Since, arg.Ids)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	items := []int64{}
+	for rows.Next() {
+		var id int64
+		if err := rows.Scan(&id); err != nil {
+			return nil, err
+		}
+		items = append(items, id)
+	}
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	return items, nil
+}

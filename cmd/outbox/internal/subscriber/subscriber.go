@@ -108,8 +108,9 @@ Archived events cannot be replayed. Handlers run again, even those that use
 ` + "`outbox.TypedTx`" + `, so their effects repeat. The command asks first, and needs --yes
 without a terminal.
 
-The command holds the subscriber, and fails if a running call takes 10 more seconds. An event that
-the subscriber has yet to handle arrives once, after the replayed ones of its aggregate.
+The command holds the subscriber, and waits up to 10 seconds for its running calls. It fails if one
+is then still handling an event of the replayed period. An event that the subscriber has yet to
+handle arrives once, after the replayed ones of its aggregate.
 
 To end a replay, run ` + "`outbox events pass --state replayed --subscriber SUBSCRIBER`.",
 		Example: `  outbox subscriber replay billing/analytics --since 7d --dry-run
