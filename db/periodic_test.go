@@ -123,6 +123,24 @@ func TestPeriodicPlansAfterABacklog(t *testing.T) {
 	}
 }
 
+// The planner prefers to read a small table whole. It must not do that for each waiting event.
+func TestFinishedBlocksBesideFewRetries(t *testing.T) {
+	t.Parallel()
+	const waiting = 3000
+	d := pgtest.Database(t)
+	d.Exec(t, "SELECT events.publish('order', g, 'Paid', '{}') FROM generate_series(1, $1::int) g", waiting)
+	d.Exec(t, `INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
+		SELECT id, 'mail', aggregate_type, aggregate_id, false FROM events.outbox WHERE id % 75 = 0;
+		ANALYZE events.outbox_owed`)
+	p := poolSession(t, d, "force_custom_plan").explain(t, func(q *eventsdb.Queries) error {
+		return ignored(q.FinishedBlocks(t.Context(), eventsdb.FinishedBlocksParams{PageSize: 10_000, MostBlocks: 100}))
+	})
+	// Finding an event in its index takes two pages.
+	if p.buffers() >= 3*waiting {
+		t.Errorf("read %d pages for %d events\n%s", p.buffers(), waiting, p)
+	}
+}
+
 // An old snapshot keeps the index entries of delivered events alive. The fetch loop must not visit
 // them, because new events wait for its statements.
 func TestLoopIgnoresOldRowVersions(t *testing.T) {

@@ -157,6 +157,13 @@ func TestFinishedBlocksAgreeWithStamp(t *testing.T) {
 			exec(t, tx, subscribes(name), subscriberHas(name, oneOf("patterns = '{%}'", "patterns = '{Pl%,Sent}'", "patterns = '{}'", otherTypes)),
 				subscriberHas(name, oneOf("missing_since = NULL", "missing_since = NULL", goneMissing)))
 		}
+		if seed >= 20 { // The query reads a large table of owed rows in another way.
+			exec(t, tx, `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
+				VALUES (1000000, 'order', gen_random_uuid(), 'Paid', '{}')`,
+				`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward, last_error)
+				SELECT 1000000, g, 'order', gen_random_uuid(), false, repeat('x', 1500) FROM generate_series(1, 100) g`,
+				"DELETE FROM events.outbox WHERE id = 1000000")
+		}
 		for _, n := range random.Perm(2 * blocks)[:blocks] {
 			id := int64(n/2-2)<<10 + int64(n%2*1023)
 			exec(t, tx, fmt.Sprintf(`INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)

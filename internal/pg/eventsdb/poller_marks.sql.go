@@ -29,12 +29,21 @@ waiting AS MATERIALIZED (
     FROM events.outbox e
     WHERE e.id = ANY ((SELECT p.ids FROM page p)::bigint[])
         AND (e.next_retry_at > now()) IS NOT TRUE
-        AND NOT EXISTS (
-            SELECT FROM events.outbox_owed w
-            WHERE w.outbox_id = ANY (ARRAY[e.id]) AND w.subscriber || '' <> ''
-            ORDER BY w.outbox_id
-            OFFSET 0
-        )
+        AND CASE
+            WHEN (SELECT pg_relation_size('events.outbox_owed') <= 131072)
+            THEN e.id NOT IN (
+                SELECT v.outbox_id FROM events.outbox_owed v
+                WHERE v.subscriber || '' <> ''
+                ORDER BY v.outbox_id
+                LIMIT 5000
+            )
+            ELSE NOT EXISTS (
+                SELECT FROM events.outbox_owed w
+                WHERE w.outbox_id = ANY (ARRAY[e.id]) AND w.subscriber || '' <> ''
+                ORDER BY w.outbox_id
+                OFFSET 0
+            )
+        END
     GROUP BY 1, 2
 ),
 checked AS MATERIALIZED (
@@ -88,7 +97,10 @@ type FinishedBlocksParams struct {
 //
 // Events of one type share a row, and so do subscribers with the same bits. The arrays keep the
 // estimated cost below the threshold for JIT.
-// Indexes: outbox_pkey, outbox_mark_pkey, and those of events.outbox_scan.
+//
+// A small events.outbox_owed is read once, because the planner would scan it for each event. Its
+// 128 kB hold fewer rows than the limit, which only bounds the estimate.
+// Indexes: outbox_pkey, outbox_owed_pkey, outbox_mark_pkey, and those of events.outbox_scan.
 // rule:pending
 func (q *Queries) FinishedBlocks(ctx context.Context, arg FinishedBlocksParams) ([]byte, error) {
 	row := q.db.QueryRow(ctx, FinishedBlocks, arg.MostBlocks, arg.FromID, arg.PageSize)
