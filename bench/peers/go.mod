@@ -11,7 +11,7 @@ require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/riverqueue/river v0.53.0
 	github.com/riverqueue/river/riverdriver/riverpgxv5 v0.53.0
-	github.com/outbox/outbox v0.0.0-20270109175708-81d9dc246bcb
+	github.com/outbox/outbox v0.0.0
 	go.uber.org/goleak v1.3.0
 	golang.org/x/sync v0.25.0
 )

@@ -58,12 +58,6 @@ require (
 	github.com/prometheus/procfs v0.23.0 // indirect
 	github.com/rabbitmq/amqp091-go v1.17.0 // indirect
 	github.com/redis/go-redis/v9 v9.24.1 // indirect
-	github.com/outbox/outbox v0.0.0-20270109175708-81d9dc246bcb
-	github.com/outbox/outbox/metrics v0.0.0-20270109175708-81d9dc246bcb
-	github.com/outbox/outbox/sink/kafka v0.0.0-20270109175708-81d9dc246bcb
-	github.com/outbox/outbox/sink/nats v0.0.0-20270109175708-81d9dc246bcb
-	github.com/outbox/outbox/sink/rabbitmq v0.0.0-20270109175708-81d9dc246bcb
-	github.com/outbox/outbox/sink/redis v0.0.0-20270109175708-81d9dc246bcb
 	github.com/synadia-io/orbit.go/jetstreamext v0.4.0 // indirect
 	github.com/synadia-io/orbit.go/natsext v0.1.3 // indirect
 	github.com/twmb/franz-go v1.22.6 // indirect

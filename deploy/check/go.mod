@@ -9,8 +9,8 @@ require (
 	github.com/prometheus/common v0.75.0
 	github.com/prometheus/prometheus v0.317.1
 	github.com/rs/zerolog v1.36.0
-	github.com/outbox/outbox v0.0.0-20270109175708-81d9dc246bcb
-	github.com/outbox/outbox/metrics v0.0.0-20270109175708-81d9dc246bcb
+	github.com/outbox/outbox v0.0.0
+	github.com/outbox/outbox/metrics v0.0.0-00010101000000-000000000000
 	go.yaml.in/yaml/v3 v3.0.6
 )
 

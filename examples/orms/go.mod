@@ -7,7 +7,7 @@ replace github.com/outbox/outbox => ../..
 require (
 	entgo.io/ent v0.14.6
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/outbox/outbox v0.0.0-20270109175708-81d9dc246bcb
+	github.com/outbox/outbox v0.0.0
 	github.com/uptrace/bun v1.3.0
 	github.com/uptrace/bun/dialect/pgdialect v1.3.0
 	gorm.io/driver/postgres v1.6.3

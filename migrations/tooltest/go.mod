@@ -8,7 +8,7 @@ require (
 	github.com/golang-migrate/migrate/v4 v4.20.1
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/pressly/goose/v3 v3.30.2
-	github.com/outbox/outbox v0.0.0-20270109175708-81d9dc246bcb
+	github.com/outbox/outbox v0.0.0
 )
 
 require (

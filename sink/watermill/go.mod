@@ -23,7 +23,6 @@ require (
 	github.com/oklog/ulid v1.3.1 // indirect
 	github.com/pkg/errors v0.9.1 // indirect
 	github.com/rs/zerolog v1.36.0 // indirect
-	github.com/outbox/outbox v0.0.0-20270109175708-81d9dc246bcb
 	github.com/standard-webhooks/standard-webhooks/libraries v1.4.2 // indirect
 	go.opentelemetry.io/auto/sdk v1.2.2 // indirect
 	go.opentelemetry.io/otel v1.48.0 // indirect
