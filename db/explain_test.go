@@ -58,7 +58,10 @@ func (e *explainer) run(ctx context.Context, sql string, args []any) error {
 		}
 	}
 	var text []byte
-	statement := fmt.Sprintf("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) EXECUTE %q (%s)", name, strings.Join(literals, ", "))
+	statement := fmt.Sprintf("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) EXECUTE %q", name)
+	if len(literals) > 0 {
+		statement += " (" + strings.Join(literals, ", ") + ")"
+	}
 	if err := tx.QueryRow(ctx, statement, pgx.QueryExecModeSimpleProtocol).Scan(&text); err != nil {
 		return err
 	}

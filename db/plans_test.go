@@ -231,8 +231,8 @@ var lookupCases = []planCase{
 		return ignored(q.HasAggregateType(ctx, uuid.Max.String()))
 	}, []string{"outbox_aggregate_idx"}, 20},
 	{"FirstInRetry", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
-		return ignored(q.FirstInRetry(ctx, eventsdb.FirstInRetryParams{AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
-	}, []string{"outbox_retry_aggregate_idx"}, 400},
+		return ignored(q.FirstInRetry(ctx))
+	}, []string{"outbox_retry_due_idx"}, 400},
 	{"Followers", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.Followers(ctx, eventsdb.FollowersParams{Subscribers: []string{"mail"}, Most: 50}))
 	}, []string{"outbox_aggregate_idx", "outbox_owed_onward_idx"}, 200},
@@ -246,7 +246,7 @@ var lookupCases = []planCase{
 	}, []string{"outbox_owed_due_idx", "outbox_retry_due_idx", "outbox_subscriber_pkey"}, 200},
 	{"Surroundings", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.Surroundings(ctx, eventsdb.SurroundingsParams{ID: dead, Bound: 20}))
-	}, []string{"outbox_aggregate_idx", "outbox_pkey", "outbox_retry_aggregate_idx"}, 400},
+	}, []string{"outbox_aggregate_idx", "outbox_pkey"}, 400},
 	{"FirstOwedIn", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{Subscribers: []string{"mail"}, Replaying: []string{"mail"}, AggregateTypes: slices.Repeat([]string{"order"}, 50), AggregateIds: uuids(50)}))
 	}, []string{"outbox_owed_aggregate_idx"}, 1000},
@@ -273,7 +273,7 @@ var lookupCases = []planCase{
 		}))
 	}, []string{
 		"outbox_pkey", "outbox_unpublished_idx", "outbox_dead_idx", "outbox_aggregate_idx", "outbox_retry_due_idx",
-		"outbox_retry_aggregate_idx", "outbox_owed_pkey", "outbox_owed_due_idx", "outbox_owed_aggregate_idx",
+		"outbox_owed_pkey", "outbox_owed_due_idx", "outbox_owed_aggregate_idx",
 		"outbox_owed_onward_idx", "outbox_mark_pkey", "outbox_subscriber_pkey", "outbox_type_pkey", "outbox_stopped_pkey",
 	}, 25_000},
 	{"CountDeadRows", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
@@ -284,7 +284,7 @@ var lookupCases = []planCase{
 	}, []string{"outbox_retry_due_idx"}, 100},
 	{"HeldBack", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.HeldBack(ctx, ids(dead, 50)))
-	}, []string{"outbox_pkey", "outbox_retry_aggregate_idx"}, 800},
+	}, []string{"outbox_pkey", "outbox_retry_due_idx"}, 800},
 	{"HeldBackOwed", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 		return ignored(q.HeldBackOwed(ctx, eventsdb.HeldBackOwedParams{Ids: ids(1, 50), Subscribers: slices.Repeat([]string{"mail"}, 50)}))
 	}, []string{"outbox_owed_aggregate_idx", "outbox_pkey"}, 400},

@@ -99,7 +99,7 @@ func TestConversions(t *testing.T) {
 			r := release{t, pgtest.EmptyDatabase(t)}
 			r.load(filepath.Join("testdata", "conversions", c.dump+".sql"))
 			r.migrate()
-			r.repeatLastMigration()
+			r.repeatConversions()
 			r.exec(`CREATE TABLE calls (n SERIAL, subscriber TEXT, event_id BIGINT, public_id UUID, outcome TEXT);
 				UPDATE events.outbox SET next_retry_at = now() WHERE next_retry_at < 'infinity';
 				UPDATE events.outbox_owed SET next_retry_at = now() WHERE next_retry_at < 'infinity'`)
@@ -108,7 +108,7 @@ func TestConversions(t *testing.T) {
 	}
 }
 
-// A worker of the last release has converted the deliveries that concern it. A missing subscriber
+// A worker that records its types has converted the deliveries that concern it. A missing subscriber
 // of the unnamed group would keep a named group from setting published_at.
 func TestDeliveriesStayBesideLaterWorkers(t *testing.T) {
 	t.Parallel()
@@ -116,7 +116,7 @@ func TestDeliveriesStayBesideLaterWorkers(t *testing.T) {
 		r := release{t, pgtest.Database(t)}
 		stop := r.deploy(group, "crm=Paid")
 		stop()
-		r.undoLastMigration()
+		r.undoConversions()
 		r.exec(`INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, retry_count, last_error, next_retry_at)
 			VALUES ('order', gen_random_uuid(), 'Booked', '{}', 10, 'ledger: refused', 'infinity');
 			INSERT INTO events.outbox_delivery VALUES (1, 'mail', false), (1, 'ledger', true)`)
@@ -124,22 +124,25 @@ func TestDeliveriesStayBesideLaterWorkers(t *testing.T) {
 		r.must(r.none("converted", `SELECT name FROM events.outbox_subscriber WHERE name IN ('mail', 'ledger')
 			UNION SELECT subscriber FROM events.outbox_owed WHERE subscriber IN ('mail', 'ledger')`))
 		eventually(t, r.db.Pool, 1, "published_at IS NULL AND retry_count = 10 AND next_retry_at = 'infinity'")
-		r.repeatLastMigration()
+		r.repeatConversions()
 	}
 }
 
-// repeatLastMigration checks that a rollback of the schema and a second upgrade change no row.
-func (r release) repeatLastMigration() {
+// repeatConversions checks that a rollback of the schema and a second upgrade change no row.
+func (r release) repeatConversions() {
 	const rows = "SELECT * FROM stored_rows() WHERE relation <> 'events.outbox_migrations'"
 	r.exec(storedRows + "; CREATE TABLE converted AS " + rows)
-	r.undoLastMigration()
+	r.undoConversions()
 	r.migrate()
 	r.must(r.none("changed by a second conversion", rows+" EXCEPT TABLE converted"))
 }
 
-func (r release) undoLastMigration() {
-	_, err := migrations.Down(r.Context(), r.db.Connect(r).Config())
-	r.must(err)
+// undoConversions rolls the schema back to version 28.
+func (r release) undoConversions() {
+	for range migrations.Latest - 28 {
+		_, err := migrations.Down(r.Context(), r.db.Connect(r).Config())
+		r.must(err)
+	}
 }
 
 // deploy starts a worker with subscribers such as "mail=Paid,Booked crm=Paid".

@@ -8,14 +8,16 @@ import (
 // part is one migration as exported for another tool. It contains a whole step (one embedded goose
 // file), or a single statement of a step whose statements must commit separately.
 type part struct {
-	version       int    // the schema version after the step
-	title         string // the file's name between its number and its extension
-	transactional bool
-	files         []partFile
+	version int    // the schema version after the step
+	title   string // the file's name between its number and its extension
+	files   []partFile
 }
 
 // partFile is one file of a part.
-type partFile struct{ extension, text string }
+type partFile struct {
+	extension, text string
+	transactional   bool
+}
 
 const (
 	gooseExtension = ".sql"
@@ -50,10 +52,9 @@ func goosePart(step source) part {
 	// sqlc does not know the internal tables if an earlier script has created them in DO blocks.
 	text = strings.ReplaceAll(text, "\nALTER TABLE events.outbox_", "\nALTER TABLE IF EXISTS\n    events.outbox_")
 	return part{
-		version:       step.version,
-		title:         partTitle(step),
-		transactional: step.transactional,
-		files:         []partFile{{gooseExtension, heading([]source{step}) + "\n" + text}},
+		version: step.version,
+		title:   partTitle(step),
+		files:   []partFile{{gooseExtension, heading([]source{step}) + "\n" + text, step.transactional}},
 	}
 }
 
@@ -67,10 +68,9 @@ func plainPart(step source) part {
 	up := heading([]source{step}) + runInTransaction + precondition(step) + "\n" + plainSQL(step.up)
 	down := downHeading(step) + runInTransaction + plainSQL(step.down)
 	return part{
-		version:       step.version,
-		title:         partTitle(step),
-		transactional: true,
-		files:         []partFile{{upExtension, up}, {downExtension, down}},
+		version: step.version,
+		title:   partTitle(step),
+		files:   []partFile{{upExtension, up, true}, {downExtension, down, true}},
 	}
 }
 
@@ -91,10 +91,12 @@ func statementParts(step source) ([]part, error) {
 		}
 		down := downHeading(step) + instructions(downs[i]) + string(downs[i])
 		parts = append(parts, part{
-			version:       step.version,
-			title:         fmt.Sprintf("%s_%d", partTitle(step), i+1),
-			transactional: s.index() == "",
-			files:         []partFile{{upExtension, up + string(s)}, {downExtension, down}},
+			version: step.version,
+			title:   fmt.Sprintf("%s_%d", partTitle(step), i+1),
+			files: []partFile{
+				{upExtension, up + string(s), s.index() == ""},
+				{downExtension, down, downs[i].index() == ""},
+			},
 		})
 	}
 	return parts, nil

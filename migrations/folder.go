@@ -212,7 +212,7 @@ func writeParts(dir, layout string, parts []part, numbers []string) ([]File, err
 				}
 				return nil, err
 			}
-			written = append(written, File{Path: path, Transactional: p.transactional})
+			written = append(written, File{Path: path, Transactional: c.transactional})
 		}
 	}
 	return written, nil

@@ -50,7 +50,7 @@ func readFlywayFolder(dir string, numbered []numberedFile) ([]numberedFile, erro
 // forFlyway removes the down files, and gives the others Flyway's extension.
 func forFlyway(parts []part) {
 	for i, p := range parts {
-		parts[i].files = []partFile{{".sql", p.files[0].text}}
+		parts[i].files = []partFile{{".sql", p.files[0].text, p.files[0].transactional}}
 	}
 }
 

@@ -122,7 +122,11 @@ func TestStepsAfterTheSchemaFiles(t *testing.T) {
 
 	const oldest = 24 // No earlier step edits a function.
 	for version := migrations.Latest - 1; version >= oldest; version-- {
-		exec(t, db, filesOf(t, migrations.FormatPlain, version, version+1)[1])
+		for i, file := range slices.Backward(filesOf(t, migrations.FormatPlain, version, version+1)) {
+			if isDown := i%2 == 1; isDown {
+				exec(t, db, file)
+			}
+		}
 		migrated := pgtest.EmptyDatabase(t)
 		migrateWithoutRecord(t, migrated, version)
 		assertCatalog(t, functions(migrated), functions(db))

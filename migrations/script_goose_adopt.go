@@ -124,7 +124,7 @@ SET LOCAL lock_timeout = '300ms';
 LOCK TABLE events.outbox_subscriber, events.outbox_scheduled IN ACCESS EXCLUSIVE MODE;
 %sDROP VIEW IF EXISTS events.outbox_failures;
 %s-- Publishers wait from here until the commit.
-%sDROP INDEX IF EXISTS events.outbox_retry_aggregate_idx, events.outbox_dead_idx;
+%sDROP INDEX IF EXISTS events.outbox_dead_idx;
 DO $$
 BEGIN
     IF NOT (SELECT adopted FROM events.outbox_meta) THEN

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -112,15 +113,22 @@ func TestUpgradeOfChangedText(t *testing.T) {
 func TestSQLKeepsTheLockTimeout(t *testing.T) {
 	t.Parallel()
 	whole := scriptOf(t, migrations.FormatPlain, 0, migrations.Latest)
-	lastDown := filesOf(t, migrations.FormatPlain, migrations.Latest-1, migrations.Latest)[1]
+	// downs undoes the steps after 28, except for an index build, and ups applies them again.
+	var downs string
+	for i, file := range slices.Backward(filesOf(t, migrations.FormatPlain, 28, migrations.Latest)) {
+		if isDown := i%2 == 1; isDown && !strings.Contains(file, "CONCURRENTLY") {
+			downs += file
+		}
+	}
+	ups := scriptOf(t, migrations.FormatPlain, 28, migrations.Latest)
 	const show = "SHOW lock_timeout;\n"
 	// The script has its own timeout when it creates a table, and not when it builds an index
 	// concurrently, which waits for old transactions.
 	observe := regexp.MustCompile(`(?m)^CREATE (INDEX CONCURRENTLY outbox_dead_idx|TABLE events.outbox_owed) ?`)
 	for name, c := range map[string]struct{ sql, want string }{
-		"no transaction":  {whole + lastDown, "1s 3s"},
+		"no transaction":  {whole + downs + ups, "1s 3s"},
 		"the psql format": {scriptOf(t, migrations.FormatPSQL, 0, migrations.Latest), "3s 1s 3s"},
-		"a transaction":   {"BEGIN;" + whole + lastDown + show + "COMMIT;", "1s 3s 3s"},
+		"a transaction":   {"BEGIN;" + whole + downs + ups + show + "COMMIT;", "1s 3s 3s"},
 		"a local timeout": {"BEGIN; SET LOCAL lock_timeout = '7s';" + whole + show + "COMMIT;", "1s 7s 3s"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -173,9 +173,11 @@ func playOnEndpoints(t *testing.T, db, worker *pgtest.DB, step []string) {
 		resetCopyOf(t, db, db.Name).fails(t, cli.ExitFailure, "production", "check the URL", "nothing was changed")
 	case "unrecord":
 		execSQL(t, db, "UPDATE events.outbox_meta SET production_endpoint = NULL")
-	case "down":
-		_, err := migrations.Down(t.Context(), db.Pool.Config().ConnConfig)
-		expect.NoError(t, err)
+	case "down": // to schema 28, whose workers record no endpoint
+		for range migrations.Latest - 28 {
+			_, err := migrations.Down(t.Context(), db.Pool.Config().ConnConfig)
+			expect.NoError(t, err)
+		}
 	default:
 		if o := outboxOn(t, db, step...); o.code != cli.ExitOK {
 			t.Fatalf("got %+v", o)

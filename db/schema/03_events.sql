@@ -49,7 +49,7 @@ BEGIN
 END
 $$;
 
--- An adopted table lacks these two indexes. The format goose builds them concurrently instead.
+-- An adopted table lacks this index. The format goose builds it concurrently instead.
 -- export: index-builds
 DO $$
 BEGIN
@@ -57,10 +57,6 @@ BEGIN
     IF pg_catalog.pg_relation_size('events.outbox') > 256 * 1024 * 1024 THEN
         RAISE EXCEPTION 'events.outbox is larger than 256 MB: indexing it would block publishers';
     END IF;
-
-    -- For checking whether an earlier failure blocks an event. The index is usually nearly empty.
-    CREATE INDEX outbox_retry_aggregate_idx ON events.outbox (aggregate_type, aggregate_id, id)
-    WHERE published_at IS NULL AND next_retry_at < 'infinity';
 
     -- For listing and retrying dead letters in order.
     CREATE INDEX outbox_dead_idx ON events.outbox (id)

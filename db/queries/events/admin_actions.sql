@@ -67,37 +67,33 @@ SELECT
 
 -- name: HeldBack :many
 -- Returns the given events that are blocked by an earlier row failure of their aggregate whose
--- retry is not yet due. blocked_by is the first such event, which is looked up once per aggregate.
--- Indexes: outbox_pkey, outbox_retry_aggregate_idx.
-SELECT given.id::bigint AS id, blocker.id AS blocked_by
+-- retry is not yet due. blocked_by is the first such event. It reads all such failures once.
+-- Indexes: outbox_pkey, outbox_retry_due_idx.
+SELECT given.id::bigint AS id, lane.blocked_by::bigint AS blocked_by
 FROM (
-    SELECT o.aggregate_type, o.aggregate_id, array_agg(o.id) AS ids, max(o.id) AS last_id
+    SELECT
+        array_agg(e.id) FILTER (WHERE e.given) AS ids,
+        min(e.id) FILTER (WHERE NOT e.given) AS blocked_by
     FROM (
-        SELECT e.id, e.aggregate_type, e.aggregate_id
-        FROM events.outbox e
-        WHERE e.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
-        OFFSET 0
-    ) o
-    GROUP BY o.aggregate_type, o.aggregate_id
+        SELECT o.id, o.aggregate_type, o.aggregate_id, true AS given
+        FROM events.outbox o
+        WHERE o.id = ANY ((SELECT sqlc.arg(ids)::bigint[])::bigint[])
+        UNION ALL
+        (
+            SELECT r.id, r.aggregate_type, r.aggregate_id, false
+            FROM events.outbox r
+            WHERE cardinality(sqlc.arg(ids)::bigint[]) > 0
+                AND r.published_at IS NULL
+                AND r.next_retry_at < 'infinity'
+                AND r.next_retry_at > now()
+            ORDER BY r.next_retry_at
+            OFFSET 0
+        )
+    ) e
+    GROUP BY e.aggregate_type, e.aggregate_id
 ) lane
-CROSS JOIN LATERAL (
-    SELECT e.id
-    FROM events.outbox e
-    WHERE e.aggregate_type = ANY (ARRAY[lane.aggregate_type])
-        AND e.aggregate_id = lane.aggregate_id
-        AND e.id < lane.last_id
-        AND e.published_at IS NULL
-        AND e.next_retry_at < 'infinity'
-        AND e.next_retry_at > now()
-    ORDER BY e.aggregate_type, e.id
-    LIMIT 1
-) blocker
-CROSS JOIN LATERAL (
-    SELECT u.id
-    FROM unnest(lane.ids) AS u (id)
-    WHERE u.id > blocker.id
-    OFFSET 0
-) given;
+CROSS JOIN unnest(lane.ids) AS given (id)
+WHERE given.id > lane.blocked_by;
 
 -- name: HeldBackOwed :many
 -- Like HeldBack, for the given deliveries and the owed rows of their subscribers.

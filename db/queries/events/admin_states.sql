@@ -114,24 +114,19 @@ CROSS JOIN LATERAL (
 ) m;
 
 -- name: FirstInRetry :many
--- Returns, for each given aggregate, the first event whose row in events.outbox is in retry.
--- Index: outbox_retry_aggregate_idx.
-SELECT b.aggregate_type, b.aggregate_id, b.id
+-- Returns the first event of each aggregate whose row in events.outbox is in retry. It reads all
+-- such rows, so run it once in a transaction.
+-- Index: outbox_retry_due_idx.
+SELECT r.aggregate_type, r.aggregate_id, min(r.id)::bigint AS id
 FROM (
-    SELECT
-        unnest((SELECT sqlc.arg(aggregate_types)::text[])) AS aggregate_type,
-        unnest((SELECT sqlc.arg(aggregate_ids)::uuid[])) AS aggregate_id
-) a
-CROSS JOIN LATERAL (
     SELECT e.aggregate_type, e.aggregate_id, e.id
     FROM events.outbox e
-    WHERE e.aggregate_type = ANY (ARRAY[a.aggregate_type])
-        AND e.aggregate_id = a.aggregate_id
-        AND e.published_at IS NULL
+    WHERE e.published_at IS NULL
         AND e.next_retry_at < 'infinity'
-    ORDER BY e.aggregate_type, e.id
-    LIMIT 1
-) b;
+    ORDER BY e.next_retry_at
+    OFFSET 0
+) r
+GROUP BY r.aggregate_type, r.aggregate_id;
 
 -- name: FirstOwedIn :many
 -- Returns each given subscriber's first live owed row in each given aggregate.

@@ -252,7 +252,7 @@ func (r *Roster) readMarks(ctx context.Context, ids []int64, inputs *stateInputs
 // readBlockers loads the earliest owed row and the earliest retrying event of each aggregate in
 // rows. An aggregate's events are delivered in order, so these block the later ones.
 func (r *Roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow, inputs *stateInputs) error {
-	var params eventsdb.FirstInRetryParams
+	var params eventsdb.FirstOwedInParams
 	seen := make(map[aggregate.Ref]bool, len(rows))
 	for i := range rows {
 		a := aggregate.Ref{Type: rows[i].AggregateType, ID: rows[i].AggregateID}
@@ -265,12 +265,9 @@ func (r *Roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 
 	owing := r.MembersWhere(func(m *Member) bool { return m.Owed })
 	if len(owing) > 0 {
-		first, err := r.Queries.FirstOwedIn(ctx, eventsdb.FirstOwedInParams{
-			Subscribers:    namesOf(owing),
-			Replaying:      namesOf(r.MembersWhere(func(m *Member) bool { return m.Onward })),
-			AggregateTypes: params.AggregateTypes,
-			AggregateIds:   params.AggregateIds,
-		})
+		params.Subscribers = namesOf(owing)
+		params.Replaying = namesOf(r.MembersWhere(func(m *Member) bool { return m.Onward }))
+		first, err := r.Queries.FirstOwedIn(ctx, params)
 		if err != nil {
 			return err
 		}
@@ -282,11 +279,22 @@ func (r *Roster) readBlockers(ctx context.Context, rows []eventsdb.EventsByIDRow
 	if !r.hasRowInRetry {
 		return nil
 	}
-	first, err := r.Queries.FirstInRetry(ctx, params)
-	for _, f := range first {
-		inputs.firstInRetry[aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID}] = f.ID
+	if r.firstInRetry == nil {
+		first, err := r.Queries.FirstInRetry(ctx)
+		if err != nil {
+			return err
+		}
+		r.firstInRetry = make(map[aggregate.Ref]int64, len(first))
+		for _, f := range first {
+			r.firstInRetry[aggregate.Ref{Type: f.AggregateType, ID: f.AggregateID}] = f.ID
+		}
 	}
-	return err
+	for a := range seen {
+		if id, ok := r.firstInRetry[a]; ok {
+			inputs.firstInRetry[a] = id
+		}
+	}
+	return nil
 }
 
 func (in *stateInputs) isMarked(m *Member, id int64) bool {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/outbox/outbox/internal/operate/aggregate"
 	"github.com/outbox/outbox/internal/operate/transaction"
 	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
@@ -24,6 +25,8 @@ type Roster struct {
 	Mirrored bool
 	// hasRowInRetry is true if some event has a row failure that is not a dead letter.
 	hasRowInRetry bool
+	// firstInRetry holds each aggregate's first such event. It is nil until a state needs it.
+	firstInRetry map[aggregate.Ref]int64
 	// namedGroupOnly is true if the roster is restricted to one group without row readers.
 	namedGroupOnly bool
 }

@@ -215,14 +215,14 @@ blockers AS MATERIALIZED (
         b.id, b.failed, b.lacks_after,
         min(a.ids) AS ids,
         bit_or($1::text::varbit >> b.member) AS mask,
-        bit_or(b.row_holds) AS row_holds
+        NULL::varbit AS row_holds
     FROM (
         SELECT e.aggregate_type, e.aggregate_id, array_agg(e.id) AS ids, max(e.id) AS last_id
         FROM counted e
         GROUP BY 1, 2
     ) a
     CROSS JOIN LATERAL (
-        SELECT f.id, f.failed, f.lacks_after, s.member, NULL::varbit AS row_holds
+        SELECT f.id, f.failed, f.lacks_after, s.member
         FROM blocking s
         CROSS JOIN LATERAL (
             SELECT
@@ -267,32 +267,40 @@ blockers AS MATERIALIZED (
             ORDER BY w.aggregate_type, w.outbox_id
             LIMIT 1
         ) f
-        UNION ALL
-        (
-            SELECT r.id, true, NULL, 0, (
-                SELECT bit_or(m.mask)
-                FROM members m
-                WHERE (
-                    SELECT get_bit(k.bits, (r.id & 1023)::int)
-                    FROM events.outbox_mark k
-                    WHERE k.subscriber = m.name AND k.block = r.id >> 10
-                ) IS DISTINCT FROM 1
-            )
-            FROM events.outbox r
-            WHERE $16::boolean
-                AND $8::boolean
-                AND r.aggregate_type = ANY (ARRAY[a.aggregate_type])
-                AND r.aggregate_id = a.aggregate_id
-                AND r.id < a.last_id
-                AND r.published_at IS NULL
-                AND r.next_retry_at < 'infinity'
-            ORDER BY r.aggregate_type, r.id
-            LIMIT 1
-        )
     ) b
     WHERE cardinality($15::text[]) > 0
-        OR $16::boolean AND $8::boolean
     GROUP BY 1, 2, 3
+    UNION ALL
+    SELECT lane.id, true, NULL, lane.ids, $1::text::varbit, (
+        SELECT bit_or(m.mask)
+        FROM members m
+        WHERE (
+            SELECT get_bit(k.bits, (lane.id & 1023)::int)
+            FROM events.outbox_mark k
+            WHERE k.subscriber = m.name AND k.block = lane.id >> 10
+        ) IS DISTINCT FROM 1
+    )
+    FROM (
+        SELECT
+            min(e.id) FILTER (WHERE e.in_retry) AS id,
+            array_agg(e.id) FILTER (WHERE NOT e.in_retry) AS ids
+        FROM (
+            SELECT c.id, c.aggregate_type, c.aggregate_id, false AS in_retry
+            FROM counted c
+            UNION ALL
+            (
+                SELECT r.id, r.aggregate_type, r.aggregate_id, true
+                FROM events.outbox r
+                WHERE r.published_at IS NULL
+                    AND r.next_retry_at < 'infinity'
+                ORDER BY r.next_retry_at
+                OFFSET 0
+            )
+        ) e
+        WHERE $16::boolean AND $8::boolean
+        GROUP BY e.aggregate_type, e.aggregate_id
+    ) lane
+    WHERE lane.id < ANY (lane.ids)
 ),
 behind AS (
     SELECT

@@ -13,28 +13,17 @@ import (
 )
 
 const FirstInRetry = `-- name: FirstInRetry :many
-SELECT b.aggregate_type, b.aggregate_id, b.id
+SELECT r.aggregate_type, r.aggregate_id, min(r.id)::bigint AS id
 FROM (
-    SELECT
-        unnest((SELECT $1::text[])) AS aggregate_type,
-        unnest((SELECT $2::uuid[])) AS aggregate_id
-) a
-CROSS JOIN LATERAL (
     SELECT e.aggregate_type, e.aggregate_id, e.id
     FROM events.outbox e
-    WHERE e.aggregate_type = ANY (ARRAY[a.aggregate_type])
-        AND e.aggregate_id = a.aggregate_id
-        AND e.published_at IS NULL
+    WHERE e.published_at IS NULL
         AND e.next_retry_at < 'infinity'
-    ORDER BY e.aggregate_type, e.id
-    LIMIT 1
-) b
+    ORDER BY e.next_retry_at
+    OFFSET 0
+) r
+GROUP BY r.aggregate_type, r.aggregate_id
 `
-
-type FirstInRetryParams struct {
-	AggregateTypes []string
-	AggregateIds   []uuid.UUID
-}
 
 type FirstInRetryRow struct {
 	AggregateType string
@@ -42,10 +31,11 @@ type FirstInRetryRow struct {
 	ID            int64
 }
 
-// Returns, for each given aggregate, the first event whose row in events.outbox is in retry.
-// Index: outbox_retry_aggregate_idx.
-func (q *Queries) FirstInRetry(ctx context.Context, arg FirstInRetryParams) ([]FirstInRetryRow, error) {
-	rows, err := q.db.Query(ctx, FirstInRetry, arg.AggregateTypes, arg.AggregateIds)
+// Returns the first event of each aggregate whose row in events.outbox is in retry. It reads all
+// such rows, so run it once in a transaction.
+// Index: outbox_retry_due_idx.
+func (q *Queries) FirstInRetry(ctx context.Context) ([]FirstInRetryRow, error) {
+	rows, err := q.db.Query(ctx, FirstInRetry)
 	if err != nil {
 		return nil, err
 	}

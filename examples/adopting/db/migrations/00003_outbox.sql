@@ -1,4 +1,4 @@
--- Schema of the outbox, version 29.
+-- Schema of the outbox, version 30.
 -- It adopts an existing events.outbox, or creates that table. Each part commits alone, and is tried
 -- again while the table is locked, so publishers keep running. If goose fails, run it again: until
 -- the last part, a comment on events.outbox_meta says which parts to skip.
@@ -24,7 +24,7 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NULL THEN
         RETURN;
     END IF;
-    IF events.outbox_schema_version() <> 29 THEN
+    IF events.outbox_schema_version() <> 30 THEN
         RAISE EXCEPTION 'the outbox schema exists already, and has version %. '
             'If you are resetting this database, first run DROP SCHEMA events CASCADE, '
             'which deletes all events. '
@@ -41,7 +41,7 @@ CREATE SCHEMA IF NOT EXISTS events;
 DO $outbox_step$
 BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL
-       OR obj_description(to_regclass('events.outbox_meta'), 'pg_class') LIKE 'installing version 29, part %' THEN
+       OR obj_description(to_regclass('events.outbox_meta'), 'pg_class') LIKE 'installing version 30, part %' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -224,7 +224,7 @@ CREATE TABLE events.outbox_meta (
 INSERT INTO events.outbox_meta (adopted)
 VALUES (to_regclass('events.outbox') IS NOT NULL);
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 1';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 1';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -255,7 +255,7 @@ CREATE TABLE IF NOT EXISTS events.outbox (
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 1' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 1' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -281,7 +281,7 @@ BEGIN
 END
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 2';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 2';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -295,17 +295,13 @@ END
 $outbox_step$;
 -- +goose StatementEnd
 -- An interrupted build leaves an invalid index.
-DROP INDEX CONCURRENTLY IF EXISTS events.outbox_retry_aggregate_idx;
-CREATE INDEX CONCURRENTLY outbox_retry_aggregate_idx ON events.outbox (aggregate_type, aggregate_id, id)
-    WHERE published_at IS NULL AND next_retry_at < 'infinity';
--- An interrupted build leaves an invalid index.
 DROP INDEX CONCURRENTLY IF EXISTS events.outbox_dead_idx;
 CREATE INDEX CONCURRENTLY outbox_dead_idx ON events.outbox (id)
     WHERE published_at IS NULL AND next_retry_at = 'infinity';
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 2' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 2' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -358,7 +354,7 @@ AFTER UPDATE ON events.outbox
 FOR EACH ROW
 WHEN (NEW.retry_count < OLD.retry_count)
 EXECUTE FUNCTION events.outbox_keep_retry_count();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 3';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 3';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -458,7 +454,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 3' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 3' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -527,7 +523,7 @@ BEGIN
 END
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 4';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 4';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -587,7 +583,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 4' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 4' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -800,7 +796,7 @@ CREATE TRIGGER outbox_note_publish
 BEFORE INSERT ON events.outbox
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_note_publish();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 5';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 5';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -817,7 +813,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 5' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 5' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -935,7 +931,7 @@ CREATE TRIGGER outbox_announce_reset
 AFTER INSERT OR UPDATE OF namespace OR DELETE OR TRUNCATE ON events.outbox_meta
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_announce_retry();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 6';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 6';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -952,7 +948,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 6' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 6' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1021,7 +1017,7 @@ CREATE TABLE events.outbox_subscriber (
     -- version can be reverted.
     links           JSONB NOT NULL DEFAULT '[]'
 );
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 7';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 7';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1038,7 +1034,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 7' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 7' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1447,7 +1443,7 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_complete(BIGINT, TEXT) FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 8';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 8';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1464,7 +1460,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 8' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 8' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1626,7 +1622,7 @@ CREATE TRIGGER outbox_hand_over_columns
 BEFORE INSERT OR UPDATE OF since OR DELETE ON events.outbox_subscriber
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_hand_over_columns();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 9';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 9';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1643,7 +1639,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 9' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 9' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1681,7 +1677,7 @@ CREATE TABLE events.outbox_hold (
     running     BIGINT[] NOT NULL DEFAULT '{}',   -- the events that they have in flight
     PRIMARY KEY (id, subscriber)
 );
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 10';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 10';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1698,7 +1694,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 10' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 10' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1856,7 +1852,7 @@ BEGIN
     advanced := FOUND AND remaining <> stored.checkpoint;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 11';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 11';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1873,7 +1869,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 11' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 11' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2065,7 +2061,7 @@ AFTER INSERT OR UPDATE OF name, types, missing_since, registration OR DELETE
 ON events.outbox_subscriber
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_end_registration();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 12';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 12';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2082,7 +2078,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 12' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 12' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2239,7 +2235,7 @@ AFTER INSERT ON events.outbox_deleted
 DEFERRABLE INITIALLY DEFERRED
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_clear_marks();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 13';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 13';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2256,7 +2252,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 13' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 13' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2300,7 +2296,7 @@ WHEN (NEW.event_type <> OLD.event_type
       AND (NEW.aggregate_type <> OLD.aggregate_type OR NEW.aggregate_id <> OLD.aggregate_id))
 EXECUTE FUNCTION events.outbox_refuse_key();
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 14';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 14';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2437,7 +2433,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 14' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 14' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2524,7 +2520,7 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_move_due() FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 15';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 15';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2541,7 +2537,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 15' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 15' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2558,7 +2554,7 @@ CREATE TABLE events.outbox_received (
 
 CREATE INDEX outbox_received_at_idx
 ON events.outbox_received (received_at);
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 16';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 16';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2575,7 +2571,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 16' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 16' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2686,7 +2682,7 @@ AS $$
     WHERE (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 17';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 17';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2715,7 +2711,7 @@ FROM events.outbox_failed();
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 17' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 17' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2902,7 +2898,7 @@ CREATE TRIGGER outbox_restart_subscriptions
 AFTER TRUNCATE ON events.outbox_attempt
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_track_subscriptions();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 18';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 18';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2919,7 +2915,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 18' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 18' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3060,7 +3056,7 @@ WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> '
            @> '{id, event, kept_at, kept_by}');
 
 SELECT events.outbox_drop_statistics('events.outbox');
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 19';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 19';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3077,7 +3073,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 19' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 19' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3108,7 +3104,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 20';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 20';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3125,7 +3121,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 20' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 20' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3155,7 +3151,7 @@ BEFORE INSERT ON events.outbox_owed
 FOR EACH ROW
 WHEN (NEW.request IS NULL AND NEW.last_error IS NULL AND current_query() ~ 'name: ExpandOnward')
 EXECUTE FUNCTION events.outbox_assign_request();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 21';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 21';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3172,7 +3168,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 21' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 21' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3254,7 +3250,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 29, part 22';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 22';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3271,7 +3267,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 29, part 22' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 22' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3281,7 +3277,7 @@ SET LOCAL lock_timeout = '1s';
 -- db/schema/18_version.sql
 CREATE FUNCTION events.outbox_schema_version() RETURNS INTEGER
 LANGUAGE sql STABLE PARALLEL SAFE
-AS 'SELECT 29';
+AS 'SELECT 30';
 
 UPDATE events.outbox_meta SET namespace = namespace WHERE false;
 COMMENT ON TABLE events.outbox_meta IS NULL;
@@ -3459,8 +3455,8 @@ BEGIN
     IF pg_catalog.to_regprocedure('events.outbox_schema_version()') IS NOT NULL THEN
         found_version := events.outbox_schema_version();
     END IF;
-    IF found_version NOT BETWEEN 29 AND 29 THEN
-        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 29 to 29', found_version;
+    IF found_version NOT BETWEEN 30 AND 30 THEN
+        RAISE EXCEPTION 'the outbox schema has version %, and this file is for versions 30 to 30', found_version;
     END IF;
 END
 $$;
@@ -3468,7 +3464,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF events.outbox_schema_version() <> 29 THEN
+    IF events.outbox_schema_version() <> 30 THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3608,7 +3604,7 @@ DROP TRIGGER IF EXISTS outbox_notify ON events.outbox;
 DROP TABLE events.outbox_attempt;
 DROP TABLE events.outbox_delivery;
 DROP TABLE events.outbox_owed;
-DROP INDEX IF EXISTS events.outbox_retry_aggregate_idx, events.outbox_dead_idx;
+DROP INDEX IF EXISTS events.outbox_dead_idx;
 DO $$
 BEGIN
     IF NOT (SELECT adopted FROM events.outbox_meta) THEN
