@@ -12,8 +12,8 @@ import (
 
 // lastCommit is of the only release whose workers may run beside those of this build.
 const (
-	lastCommit = "cc51ba7f"
-	lastSchema = 28
+	lastCommit = "d6043588"
+	lastSchema = 29
 )
 
 // TestUpgrade replaces the last release by this build and back, while events are published. No
@@ -24,8 +24,8 @@ func TestUpgrade(t *testing.T) {
 	old := build(documented.BuildRelease(t, "../..", lastCommit))
 	for name, story := range map[string]func(*rollout, build){
 		"a group, and back":      upgradeAndRollBack,
-		"one subscriber":         func(r *rollout, old build) { takeTurns(r, old, "a") },
-		"several subscribers":    func(r *rollout, old build) { takeTurns(r, old, "a", "b", "c") },
+		"one subscriber":         func(r *rollout, old build) { shareWork(r, old, "a") },
+		"several subscribers":    func(r *rollout, old build) { shareWork(r, old, "a", "b", "c") },
 		"back to stay":           func(r *rollout, old build) { rollBack(r, old, false) },
 		"back and forward again": func(r *rollout, old build) { rollBack(r, old, true) },
 		"named groups":           upgradeGroups,
@@ -59,18 +59,16 @@ func upgradeAndRollBack(r *rollout, old build) {
 	r.finish(old, "a", "b")
 }
 
-// Without a group, the replicas of one release stand by while the other release delivers.
-func takeTurns(r *rollout, old build, sinks ...string) {
+// Without a group, the replicas of both releases share the work too.
+func shareWork(r *rollout, old build, sinks ...string) {
 	running := r.worker(old, "", sinks...)
 	r.causeFailures(sinks...)
 	r.do(thisBuild, "migrate up")
 	for _, next := range []build{thisBuild, old, thisBuild} {
 		previous := running
 		running = r.worker(next, "", sinks...)
+		r.flows(running, "a")
 		r.flows(previous, "a")
-		if n := r.calls(running, "a"); n > 0 {
-			r.Errorf("worker %s has sent %d events beside the other release", running.number, n)
-		}
 		previous.stop()
 		r.causeFailures(sinks...)
 	}

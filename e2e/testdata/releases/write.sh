@@ -24,6 +24,7 @@ cd "$build"
 [ -f migrations/00025_subscriptions.sql ] || rm writer/schema25.go
 [ -f migrations/00026_deploys.sql ] || rm writer/schema26.go
 [ -f migrations/00028_links.sql ] || rm writer/schema28.go
+[ -f migrations/00029_conversions.sql ] || rm writer/schema29.go
 go build -o bin/ ./cmd/outbox ./writer
 PATH=$build/bin:$PATH
 
