@@ -55,27 +55,6 @@ func TestWritesAreFenced(t *testing.T) {
 	})
 }
 
-// Only a worker of schema 28 writes without having a subscriber.
-func TestFenceOfAWorkerWithoutSubscribers(t *testing.T) {
-	t.Parallel()
-	d := exampleDatabase(t)
-	for _, c := range []struct {
-		name  string
-		given given
-		want  string
-	}{
-		{"only a named group runs", nil, passes},
-		{"the unnamed group runs a subscriber", given{subscribes(legacy)}, fenced},
-		{"its subscriber is missing", given{subscribes(legacy), subscriberHas(legacy, goneMissing)}, passes},
-		{"no worker has registered its subscriber", given{subscribes(legacy), subscriberHas(legacy, "types = NULL")}, passes},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			_, err := begin(t, d, c.given...).Exec(t.Context(), "SELECT events.outbox_fence('', 0)")
-			wantSQLState(t, err, c.want, c.name)
-		})
-	}
-}
-
 // A late write is either seen by a takeover or refused.
 func TestFenceDuringATakeover(t *testing.T) {
 	t.Parallel()

@@ -56,6 +56,7 @@ func checkReaderPlans(t *testing.T, s *planChecker) {
 		}, []string{"outbox_subscriber_pkey", "outbox_subscription_pkey", "outbox_pkey", "outbox_mark_pkey", "outbox_owed_pkey", "outbox_receipt_pkey"}, 350},
 		{"Settle", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.Settle(ctx, eventsdb.SettleParams{
+				Subscriber: name, Registration: token,
 				OwedIds: ids(19_991, 20), Subscribers: slices.Repeat(names, 20), OldCounts: make([]int32, 20), NewCounts: make([]int32, 20),
 				DelaysUs: slices.Repeat([]int64{-2, 0}, 10), Errors: slices.Repeat(names, 20),
 			}))
@@ -72,14 +73,15 @@ func checkReaderPlans(t *testing.T, s *planChecker) {
 	d := pgtest.Database(t)
 	conn := d.Connect(t)
 	exec(t, conn, "ALTER TABLE events.outbox SET (autovacuum_enabled = off)", "ALTER TABLE events.outbox_owed SET (autovacuum_enabled = off)")
+	exec(t, conn, "INSERT INTO events.outbox_subscriber (name, group_name, types, since) VALUES ('shop/mail', 'shop', '{*}', '-infinity')", register)
 	early := ownerSession(t, d) // caches its plans while the table is empty
 	for _, q := range cases {
 		early.explain(t, func(queries *eventsdb.Queries) error { return q.run(t.Context(), queries, 0) })
 	}
 	exec(t, conn, `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at)
 		SELECT i, 'order', lpad(to_hex(i % 10000), 32, '0')::uuid, 'Placed', '{"data": 1}', now() FROM generate_series(1, 40000) i`,
-		`INSERT INTO events.outbox_subscriber (name, group_name, types, since, walked)
-		VALUES ('shop/mail', 'shop', '{*}', '-infinity', NULL), ('shop/new', 'shop', '{*}', now(), 0)`,
+		"INSERT INTO events.outbox_subscriber (name, group_name, types, since, walked) VALUES ('shop/new', 'shop', '{*}', now(), 0)",
+		register,
 		`INSERT INTO events.outbox_mark SELECT 'shop/mail', i >> 10, bit_or(set_bit(0::bit(1024), i & 1023, 1)) FROM generate_series(1, 30000) i GROUP BY 2`,
 		`INSERT INTO events.outbox_owed (outbox_id, subscriber, aggregate_type, aggregate_id, onward)
 		SELECT id, 'shop/mail', aggregate_type, aggregate_id, false FROM events.outbox WHERE id <= 20000`,

@@ -66,7 +66,7 @@ $$;
 GRANT EXECUTE ON FUNCTION events.outbox_schema_version(), events.outbox_notify_mode(),
     events.outbox_close_gate(), events.outbox_unmarked, events.outbox_settle,
     events.outbox_move_due, events.outbox_ranges, events.outbox_bit, events.outbox_blockers,
-    events.outbox_checkpoint, events.outbox_scan, events.outbox_advance, events.outbox_fence,
+    events.outbox_checkpoint, events.outbox_scan, events.outbox_fence,
     events.outbox_backlog, events.outbox_failed, events.outbox_record_endpoint,
     events.outbox_stop TO outbox_worker;
 

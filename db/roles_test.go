@@ -220,7 +220,8 @@ func TestRoles(t *testing.T) {
 		const grants = `SELECT ARRAY(SELECT concat_ws(' ', a.grantee::regrole, a.privilege_type, o.name)
 			FROM (SELECT relname, relacl FROM pg_class UNION ALL SELECT proname, proacl FROM pg_proc) o (name, acl), aclexplode(o.acl) a
 			WHERE o.name LIKE 'outbox%' ORDER BY 1)`
-		want := append(value[[]string](t, owner, grants), "outbox_operator DELETE outbox_mark", "outbox_viewer EXECUTE outbox_unmarked")
+		want := append(value[[]string](t, owner, grants),
+			"outbox_operator DELETE outbox_mark", "outbox_viewer EXECUTE outbox_unmarked", "outbox_worker EXECUTE outbox_advance")
 		for range migrations.Latest - 15 {
 			must(migrations.Down(ctx, owner.Config()))(t)
 		}

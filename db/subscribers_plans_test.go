@@ -23,11 +23,12 @@ func TestSettleIsLinearInSubscribers(t *testing.T) {
 	conn := must(pgx.ConnectConfig(t.Context(), cfg))(t)
 	defer conn.Close(t.Context())
 	exec(t, conn, "INSERT INTO events.outbox_subscriber (name, group_name, since) SELECT 'g/' || i, 'g', '-infinity' FROM generate_series(0, 199) i",
-		"LOAD 'auto_explain'", "SET auto_explain.log_min_duration = 0", "SET auto_explain.log_level = notice",
+		register, "LOAD 'auto_explain'", "SET auto_explain.log_min_duration = 0", "SET auto_explain.log_level = notice",
 		"SET auto_explain.log_analyze = on", "SET auto_explain.log_nested_statements = on")
 
 	// The receipt makes the function lock the rows of bits before it writes them.
 	p := eventsdb.SettleParams{
+		Subscriber: "g/0", Registration: token,
 		OwedIds: []int64{1}, Subscribers: []string{"g/0"}, OldCounts: []int32{-1}, NewCounts: []int32{0}, DelaysUs: []int64{-2}, Errors: []string{""},
 	}
 	for i := range 200 {

@@ -114,13 +114,14 @@ func (r release) restore(dump string) {
 		  AND h.inherited @> COALESCE(r.content ->> 'inherited', '{}')::int8multirange)`))
 }
 
-// withoutConverted takes those values out of the table "restored" that migration 29 replaces. The
-// deliveries show that their meaning is kept.
+// withoutConverted takes those values out of the table "restored" that migration 29 replaces, and
+// the rows that it converts. The deliveries show that their meaning is kept.
 const withoutConverted = `
 	CREATE TABLE restored_history AS SELECT * FROM restored WHERE relation = 'events.outbox_subscription';
 	UPDATE restored SET content = content - '{owed,maybe_owed,inherited}'::text[] WHERE relation = 'events.outbox_subscription';
 	UPDATE restored SET content = content - 'next_retry_at'
 	WHERE relation = 'events.outbox' AND (content -> 'id')::bigint IN (SELECT outbox_id FROM events.outbox_delivery WHERE dead);
+	DELETE FROM restored WHERE relation = 'events.outbox_delivery';
 	UPDATE restored SET content = content - '{moved_types,moved_except}'::text[] WHERE relation = 'events.outbox_subscriber'`
 
 // storedRows creates a function that returns every row of the outbox and the audit as JSON.

@@ -10,11 +10,13 @@ import (
 	"github.com/outbox/outbox/internal/lib/groups"
 )
 
-// TestUpgradeKeepsActions lets the commands of the previous release withdraw, discard and replay
-// events, both before the migration and after a rollback that leaves the schema as it is.
+// TestUpgradeKeepsActions lets the commands of schema 28 withdraw, discard and replay events. They
+// do so on their own schema, and on schema 29, as after a rollback that left the schema as it was.
 func TestUpgradeKeepsActions(t *testing.T) {
 	tier.In(t, tier.Upgrade)
 	programs := map[string]string{oldRelease: documented.BuildRelease(t, "..", rowReaderCommit), newRelease: buildCommand(t)}
+	const ofSchema29 = "d6043588"
+	programs[ofSchema29] = documented.BuildRelease(t, "..", ofSchema29)
 	for _, group := range []string{"", "shop"} {
 		for _, rollsBack := range []bool{false, true} {
 			t.Run(fmt.Sprintf("group %q, after a rollback: %t", group, rollsBack), func(t *testing.T) {
@@ -45,8 +47,8 @@ func TestUpgradeKeepsActions(t *testing.T) {
 				publish("Old")
 				drain(oldRelease)
 				if rollsBack {
-					u.run(newRelease, "migrate", "up")
-					drain(newRelease)
+					u.run(ofSchema29, "migrate", "up")
+					drain(ofSchema29)
 					drain(oldRelease)
 				}
 				u.exec("DELETE FROM calls")

@@ -28,9 +28,8 @@ import (
 // rowReaderCommit is the last release whose unnamed group stored its failures in events.outbox.
 const rowReaderCommit = "cc51ba7f"
 
-// TestUpgradeWithoutAGroup replaces a worker of that release by this build and back, first with
-// the schema left as it is, and then with `migrate down`. Events flow throughout, and each worker
-// leaves new failures to the next one.
+// TestUpgradeWithoutAGroup stops a worker of that release, migrates, and starts this build. Events
+// are published throughout, and the old worker leaves its failures to the new one.
 func TestUpgradeWithoutAGroup(t *testing.T) {
 	tier.In(t, tier.Upgrade)
 	programs := map[string]string{oldRelease: documented.BuildRelease(t, "..", rowReaderCommit), newRelease: buildCommand(t)}
@@ -40,20 +39,12 @@ func TestUpgradeWithoutAGroup(t *testing.T) {
 			u := newUnnamedUpgrade(t, programs, subscribers)
 			u.start(oldRelease)
 			u.serves()
-			u.run(newRelease, "migrate", "up")
-			u.serves()
-			u.deploy(newRelease)
-			u.deploy(oldRelease)
-			u.deploy(newRelease)
-
 			u.worker.terminate()
 			u.worker.exitsWith(0)
-			u.run(newRelease, "migrate", "down", "--yes")
-			u.start(oldRelease)
-			u.serves()
 			u.run(newRelease, "migrate", "up")
+			u.start(newRelease)
 			u.serves()
-			u.deploy(newRelease)
+			u.checkTable()
 			u.finish()
 		})
 	}
@@ -139,8 +130,7 @@ func (u *unnamedUpgrade) run(release string, args ...string) {
 	u.command(release, args...).exitsWith(0)
 }
 
-// start starts a worker in which a second failure waits an hour. Both releases get the same sinks,
-// so only their storage keeps them from sharing the work.
+// start starts a worker in which a second failure waits an hour.
 func (u *unnamedUpgrade) start(release string) {
 	u.Helper()
 	args := []string{"run", "--retry-delays", "1ms,1h", "--webhook-header", "Release:" + release}
@@ -155,34 +145,15 @@ func (u *unnamedUpgrade) start(release string) {
 		}
 		return nil
 	})
-	if release == oldRelease {
-		u.mirrored = nil // It publishes the events whose failures are owed rows.
-	}
-}
-
-// deploy starts a worker beside the running one. It must stand by until that one has stopped.
-func (u *unnamedUpgrade) deploy(release string) {
-	u.Helper()
-	previous := u.worker
-	previousRelease := u.current
-	u.start(release)
-	after := u.flows(previousRelease)
-	u.must(u.none("called by the standby", fmt.Sprintf("SELECT * FROM calls WHERE release = '%s' AND n > %d", release, after)))
-	previous.terminate()
-	previous.exitsWith(0)
-	u.serves()
-	if release == newRelease {
-		u.checkTable()
-	}
 }
 
 // flows waits until a release has delivered more events to each subscriber.
-func (u *unnamedUpgrade) flows(release string) (after int64) {
+func (u *unnamedUpgrade) flows(release string) {
 	u.Helper()
+	var after int64
 	u.must(u.db.Pool.QueryRow(u.Context(), "SELECT COALESCE(max(n), 0) FROM calls").Scan(&after))
 	busy := fmt.Sprintf("(SELECT FROM calls WHERE release = '%s' AND n > %d GROUP BY subscriber HAVING count(*) >= 100) busy", release, after)
 	awaitRows(u.T, u.db.Pool, busy, len(u.subscribers), "true")
-	return after
 }
 
 // serves checks that the worker delivers, and has kept the earlier failures. Then it gives that

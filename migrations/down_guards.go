@@ -71,7 +71,7 @@ BEGIN
         RAISE EXCEPTION 'this rollback would delete undelivered events, dead letters or scheduled '
             'events: see outbox status. Keep this migration, or let the workers deliver them. '
             'To delete all events instead, first run: TRUNCATE events.outbox, events.outbox_owed, '
-            'events.outbox_delivery, events.outbox_attempt, events.outbox_scheduled;'
+            'events.outbox_attempt, events.outbox_scheduled;'
             USING ERRCODE = 'object_in_use';
     END IF;
 END

@@ -56,8 +56,6 @@ func (r *repairer) restoreUndelivered(ctx context.Context) error {
 // the rows whose events no longer exist.
 func (r *repairer) repairOrphans(ctx context.Context, table string) error {
 	switch table {
-	case "outbox_delivery":
-		return r.run(ctx, eventsdb.ForgetOrphanedDeliveries)
 	case "outbox_attempt":
 		return r.run(ctx, eventsdb.ForgetOrphanedAttempts)
 	case "outbox_owed":

@@ -113,7 +113,7 @@ func (r *repairer) reportLostGrants(ctx context.Context) error {
 	var roles string
 	err := r.conn.QueryRow(ctx, `SELECT COALESCE(string_agg(DISTINCT a.grantee::regrole::text, ', '), '')
 		FROM pg_catalog.pg_class c, aclexplode(c.relacl) a
-		WHERE c.oid IN ('events.outbox_delivery'::regclass, 'events.outbox_owed'::regclass, to_regclass('`+schema.IDSequence+`'),
+		WHERE c.oid IN ('events.outbox_owed'::regclass, to_regclass('`+schema.IDSequence+`'),
 		                pg_get_serial_sequence('events.outbox', 'id')::regclass)
 		  AND a.grantee <> 0
 		  AND NOT has_any_column_privilege(a.grantee, 'events.outbox', 'SELECT, INSERT')`).Scan(&roles)

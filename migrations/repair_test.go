@@ -13,16 +13,14 @@ import (
 	"github.com/outbox/outbox/migrations"
 )
 
-// used returns a migrated database with an event in each state, one of which has been delivered in
-// part.
+// used returns a migrated database with an event in each state.
 func used(t *testing.T) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Database(t)
 	exec(t, db, `INSERT INTO events.outbox (aggregate_type, aggregate_id, event_type, payload, published_at, retry_count, next_retry_at)
 		SELECT kind, gen_random_uuid(), 'Placed', '{}', published_at, retry_count, next_retry_at
 		FROM (VALUES ('published', now(), 0, NULL::timestamptz), ('retrying', NULL, 1, now()), ('dead', NULL, 10, 'infinity'), ('pending', NULL, 0, NULL))
-			AS v (kind, published_at, retry_count, next_retry_at)`,
-		"INSERT INTO events.outbox_delivery (outbox_id, subscriber) SELECT id, 'receipts' FROM events.outbox WHERE aggregate_type = 'retrying'")
+			AS v (kind, published_at, retry_count, next_retry_at)`)
 	return db
 }
 
@@ -64,7 +62,7 @@ func TestRepair(t *testing.T) {
 		"and the table dropped": {change: likeAll + fill + swap + dropOld, other: true, want: "sequence events.outbox_id_seq, which was missing"},
 		"a bare copy": {
 			change: "CREATE TABLE events.outbox_copy (LIKE events.outbox)" + fill + swap, other: true,
-			want: "foreign key outbox_delivery_outbox_id_fkey of events.outbox_delivery, which was FOREIGN KEY (outbox_id) REFERENCES events.outbox_old(id) ON DELETE CASCADE",
+			want: "foreign key outbox_attempt_outbox_id_fkey of events.outbox_attempt, which was FOREIGN KEY (outbox_id) REFERENCES events.outbox_old(id) ON DELETE CASCADE",
 		},
 		"the result of a query": {change: "CREATE TABLE events.outbox_copy AS SELECT * FROM events.outbox" + swap + dropOld, want: "NOT NULL of column payload of events.outbox, which was missing"},
 		"a copy with a sequence of its own": {
@@ -82,7 +80,7 @@ func TestRepair(t *testing.T) {
 		"a trigger that is disabled":         {change: table + "DISABLE TRIGGER outbox_keep_published", want: "trigger outbox_keep_published of events.outbox, which was disabled"},
 		"NOTIFY switched off by its trigger": {change: table + "DISABLE TRIGGER outbox_notify", other: true},
 		"a restore without triggers that was broken off": {
-			change: table + "DISABLE TRIGGER ALL; ALTER TABLE events.outbox_delivery DISABLE TRIGGER ALL", want: "trigger outbox_notify of events.outbox, which was disabled",
+			change: table + "DISABLE TRIGGER ALL; ALTER TABLE events.outbox_attempt DISABLE TRIGGER ALL", want: "trigger outbox_notify of events.outbox, which was disabled",
 		},
 		"functions that are gone":       {change: "DROP FUNCTION events.outbox_keep_published, events.outbox_close_gate, events.outbox_schema_version CASCADE", want: "trigger outbox_keep_published"},
 		"a function that was changed":   {change: "CREATE OR REPLACE FUNCTION events.outbox_close_gate() RETURNS BOOLEAN LANGUAGE sql AS 'SELECT true'", want: "function events.outbox_close_gate(), which was different"},
@@ -143,22 +141,6 @@ func TestRepairKeepsTheModeOfNotify(t *testing.T) {
 	assertCatalog(t, before, catalog(t, db))
 }
 
-// A repair must delete stale delivery records. Otherwise a subscriber would miss an event that
-// reuses the id of one that it has received.
-func TestRepairForgetsDeliveries(t *testing.T) {
-	t.Parallel()
-	db := used(t)
-	retrying := query[int64](t, db, "SELECT outbox_id FROM events.outbox_delivery")
-	exec(t, db, "CREATE TABLE events.outbox_copy (LIKE events.outbox INCLUDING ALL)"+swap, "ALTER SEQUENCE events.outbox_id_seq RESTART")
-	for range retrying {
-		exec(t, db, insert)
-	}
-	repair(t, db)
-	if n := query[int](t, db, "SELECT count(*) FROM events.outbox_delivery"); n != 0 {
-		t.Errorf("%d deliveries of events that are gone", n)
-	}
-}
-
 // TestRepairLeaves covers damage that only an operator can fix. Up repairs everything else, and
 // reports the remainder in one line.
 func TestRepairLeaves(t *testing.T) {
@@ -171,7 +153,7 @@ func TestRepairLeaves(t *testing.T) {
 		"a view in its place": {
 			"ALTER TABLE events.outbox RENAME TO outbox_old; CREATE VIEW events.outbox AS SELECT * FROM events.outbox_old", []string{"table events.outbox is a view: "},
 		},
-		"a table that a crash empties": {"ALTER TABLE events.outbox_delivery DROP CONSTRAINT outbox_delivery_outbox_id_fkey; ALTER TABLE events.outbox_owed DROP CONSTRAINT outbox_owed_outbox_id_fkey; ALTER TABLE events.outbox_attempt DROP CONSTRAINT outbox_attempt_outbox_id_fkey; ALTER TABLE events.outbox SET UNLOGGED", []string{"write-ahead log of table events.outbox is off: ALTER TABLE events.outbox SET LOGGED"}},
+		"a table that a crash empties": {"ALTER TABLE events.outbox_owed DROP CONSTRAINT outbox_owed_outbox_id_fkey; ALTER TABLE events.outbox_attempt DROP CONSTRAINT outbox_attempt_outbox_id_fkey; ALTER TABLE events.outbox SET UNLOGGED", []string{"write-ahead log of table events.outbox is off: ALTER TABLE events.outbox SET LOGGED"}},
 		"a column that is gone":        {"ALTER TABLE events.outbox DROP COLUMN last_error", []string{"column last_error of events.outbox is missing: "}},
 		"a column of another type":     {"ALTER TABLE events.outbox ALTER payload TYPE json", []string{"column payload of events.outbox is json: "}},
 		"an event that is there twice": {"ALTER TABLE events.outbox DROP CONSTRAINT outbox_pkey CASCADE; INSERT INTO events.outbox SELECT * FROM events.outbox WHERE id = 1", []string{"primary key outbox_pkey of events.outbox is missing: ", "could not create unique index", "(id)=(1)"}},

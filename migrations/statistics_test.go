@@ -64,13 +64,13 @@ func analyzed(t *testing.T, changes string) *pgtest.DB {
 	return owner
 }
 
-// files describes the storage of all tables and indexes, except for the index that migration 30
-// drops. A rewrite changes it.
+// files describes the storage of all tables and indexes, except for those that migration 30 drops
+// or empties. A rewrite changes it.
 func files(t *testing.T, db *pgtest.DB) []string {
 	t.Helper()
 	return query[[]string](t, db, `SELECT array_agg(concat_ws(' ', c.relname, c.relfilenode, a.attname, a.attstorage, a.attcompression, a.attcollation) ORDER BY c.relname, a.attname)
 		FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid WHERE c.relnamespace::regnamespace::text IN ('events', 'audit')
-		  AND c.relname <> 'outbox_retry_aggregate_idx'`)
+		  AND c.relname NOT IN ('outbox_retry_aggregate_idx', 'outbox_delivery', 'outbox_delivery_pkey')`)
 }
 
 // keptFiles returns those entries of before that [files] still has. Later migrations add others.

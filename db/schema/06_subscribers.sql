@@ -52,7 +52,7 @@ CREATE TABLE events.outbox_subscriber (
     -- Deploys (09_deploys.sql). A move hands a type, with its backlog, to another subscriber.
     registration    BIGINT,                        -- the group's fencing token
     known_types     TEXT[] NOT NULL DEFAULT '{}',  -- its present and its dropped types
-    moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- unused, but workers of schema 28 read it
+    moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- unused, but workers of schema 29 write it
     moved_except    TEXT[] NOT NULL DEFAULT '{}',  -- likewise
     former_names    TEXT[] NOT NULL DEFAULT '{}',  -- without the group
 

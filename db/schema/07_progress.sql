@@ -121,9 +121,9 @@ CREATE TABLE events.outbox_receipt (
     PRIMARY KEY (outbox_id, subscriber)
 );
 
--- Unused, but workers of schema 28 look at this table when they start.
+-- Unused and empty, but `outbox reset-copy` of schema 29 names this table.
 CREATE TABLE events.outbox_delivery (
-    outbox_id   BIGINT NOT NULL REFERENCES events.outbox (id) ON DELETE CASCADE,
+    outbox_id   BIGINT NOT NULL,
     subscriber  TEXT NOT NULL,
     dead        BOOLEAN NOT NULL DEFAULT false,  -- false: delivered
     settled_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
@@ -156,25 +156,20 @@ $$;
 
 -- Returns the events of an aggregate, up to last_id, that block its later events for a subscriber.
 -- Those are the owed events except dead letters. `replayed` means that the event has not failed,
--- and is due. The caller must switch sorting off. Only workers of schema 28 pass false as `named`.
+-- and is due. The caller must switch sorting off. `named` is unused, but workers of schema 29 pass
+-- it.
 CREATE FUNCTION events.outbox_blockers(
     subscriber_name TEXT, named BOOLEAN, of_type TEXT, of_id UUID, last_id BIGINT)
 RETURNS TABLE (event_id BIGINT, replayed BOOLEAN)
 LANGUAGE sql STABLE
 AS $$
-    (SELECT w.outbox_id,
-            NOT w.onward AND w.retry_count = 0 AND w.last_error IS NULL AND w.next_retry_at <= now()
-     FROM events.outbox_owed w
-     WHERE w.aggregate_type = ANY (ARRAY[of_type]) AND w.aggregate_id = of_id
-       AND w.subscriber = subscriber_name
-       AND w.outbox_id <= last_id AND w.next_retry_at < 'infinity'
-     ORDER BY w.aggregate_type, w.outbox_id OFFSET 0)
-    UNION ALL
-    (SELECT e.id, false FROM events.outbox e
-     WHERE NOT named AND e.aggregate_type = ANY (ARRAY[of_type]) AND e.aggregate_id = of_id
-       AND e.id <= last_id AND e.published_at IS NULL AND e.next_retry_at < 'infinity'
-       AND NOT EXISTS (SELECT FROM events.outbox_bit(subscriber_name, e.id))
-     ORDER BY e.aggregate_type, e.id OFFSET 0)
+    SELECT w.outbox_id,
+           NOT w.onward AND w.retry_count = 0 AND w.last_error IS NULL AND w.next_retry_at <= now()
+    FROM events.outbox_owed w
+    WHERE w.aggregate_type = ANY (ARRAY[of_type]) AND w.aggregate_id = of_id
+      AND w.subscriber = subscriber_name
+      AND w.outbox_id <= last_id AND w.next_retry_at < 'infinity'
+    ORDER BY w.aggregate_type, w.outbox_id OFFSET 0
 $$;
 
 -- Returns the first `most` ranges of ids without the subscriber's bit, in ascending order.

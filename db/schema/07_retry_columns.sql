@@ -5,8 +5,8 @@
 --
 -- A subscriber whose `since` is infinity is a row reader: published_at and the retry columns are
 -- its only progress. That is the service's own poller (16_adoption.sql), or a subscriber that a
--- worker of schema 28 runs without a group. The columns belong to the row readers while there is
--- one, and before the first subscriber. Otherwise they are the mirror (rule:mirror).
+-- worker of schema 28 has left without a group. The columns belong to the row readers while there
+-- is one, and before the first subscriber. Otherwise they are the mirror (rule:mirror).
 --
 -- Whoever changes a failure locks its event first, because the mirror is written last.
 

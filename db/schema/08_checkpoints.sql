@@ -118,7 +118,8 @@ $$;
 -- The checkpoint keeps all ids above its anchor, because a restored sequence continues from the
 -- newest event. Nothing is written if another session has changed or locked the checkpoint.
 --
--- No worker calls this function, but those of schema 28 need its grant. See the query ScanUnmarked.
+-- No worker calls this function, but `outbox migrate roles` of schema 29 grants it. See the query
+-- ScanUnmarked.
 CREATE FUNCTION events.outbox_advance(
     subscriber_name TEXT, from_id BIGINT, to_id BIGINT, only_unpublished BOOLEAN, most INTEGER,
     OUT reached BIGINT, OUT advanced BOOLEAN)

@@ -23,7 +23,7 @@ CREATE TABLE events.outbox_period (
     unread          INT8MULTIRANGE NOT NULL,
     published_from  TIMESTAMPTZ NOT NULL,
     unpublished     INT8MULTIRANGE,   -- the unpublished ids when a standby brought a new subscriber
-    backlog_to      BIGINT,           -- the highest id at a drop; only schema 28 reads it
+    backlog_to      BIGINT,           -- the highest id at a drop; nothing reads it
     PRIMARY KEY (subscriber, number)
 );
 
@@ -137,17 +137,12 @@ EXECUTE FUNCTION events.outbox_keep_dropped();
 -- and any change of the group's subscriptions resets it to NULL.
 --
 -- This function fails unless the subscriber still has the registration `token`, which then cannot
--- end before the caller's transaction does. The empty name is for a worker of schema 28 without
--- subscribers, which may write for as long as the unnamed group runs no subscriber.
+-- end before the caller's transaction does.
 CREATE FUNCTION events.outbox_fence(subscriber_name TEXT, token BIGINT) RETURNS BOOLEAN
 LANGUAGE plpgsql
 AS $$
 BEGIN
-    IF subscriber_name = '' THEN
-        PERFORM WHERE NOT EXISTS (
-            SELECT FROM events.outbox_subscriber s
-            WHERE s.group_name = '' AND s.missing_since IS NULL AND s.types IS NOT NULL);
-    ELSIF pg_try_advisory_xact_lock_shared(x'66656e63'::int, hashint8(token)) THEN -- "fenc"
+    IF pg_try_advisory_xact_lock_shared(x'66656e63'::int, hashint8(token)) THEN -- "fenc"
         PERFORM FROM events.outbox_subscriber s
         WHERE s.name = subscriber_name AND s.registration = token;
     END IF;

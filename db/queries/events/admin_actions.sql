@@ -391,7 +391,8 @@ FROM events.outbox_action a
 WHERE a.id = sqlc.arg(id);
 
 -- name: FirstOfAction :one
--- Returns the first row of an action, except for the row that marks a withdrawal.
+-- Returns the first row of an action, except for the marker that earlier releases logged before a
+-- withdrawal.
 -- Index: outbox_action_pkey.
 SELECT a.verb, a.operator, a.done_at, a.about
 FROM events.outbox_action a

@@ -249,17 +249,6 @@ WHERE k.conrelid = to_regclass('events.outbox_owed')
     AND a.attgenerated = ''
 GROUP BY k.confrelid;
 
--- name: ForgetOrphanedDeliveries :exec
--- Deletes the rows of events.outbox_delivery whose event no longer exists. A record that is
--- older than its event is deleted too: the id was reused, and a subscriber would miss the new
--- event.
-DELETE FROM events.outbox_delivery d
-WHERE NOT EXISTS (
-    SELECT FROM events.outbox o
-    WHERE o.id = d.outbox_id
-        AND o.occurred_at <= d.settled_at
-);
-
 -- name: ForgetOrphanedAttempts :exec
 -- Deletes the failed attempts of events that no longer exist.
 DELETE FROM events.outbox_attempt a

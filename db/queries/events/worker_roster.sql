@@ -80,8 +80,6 @@ WHERE s.name = sqlc.arg(name)::text;
 -- columns.
 UPDATE events.outbox_subscriber s
 SET known_types = sqlc.arg(known_types)::text[],
-    moved_types = '{}',
-    moved_except = '{}',
     former_names = sqlc.arg(former_names)::text[],
     links = sqlc.arg(links)::jsonb
 WHERE s.name = sqlc.arg(name)::text;

@@ -30,9 +30,6 @@ func (t *takeover) inheritsRowFailures(ctx context.Context) (bool, error) {
 // Convert makes the unnamed group's row readers ordinary subscribers. The row failures become owed
 // rows of the active ones or, if there is none, of the program's subscribers. hooked reserves
 // published_at for the group.
-//
-// A worker of schema 28 undoes this by itself: before it delivers, its backfill makes them row
-// readers again, and it serves owed rows too.
 func (e Editor) Convert(ctx context.Context, program []Subscriber, hooked bool) error {
 	s, err := readState(ctx, e.Queries, "")
 	if err != nil {

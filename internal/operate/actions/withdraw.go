@@ -97,7 +97,7 @@ func Withdraw(ctx context.Context, db transaction.DB, parts []states.Part, o Wit
 			if err != nil {
 				return err
 			}
-			return o.recordBatch(ctx, q, done, b)
+			return o.recordBatch(ctx, q, done.Action, b)
 		})
 		if err != nil {
 			return done, err
@@ -123,21 +123,11 @@ func Pass(ctx context.Context, db transaction.DB, parts []states.Part, o Order) 
 	return Withdraw(ctx, db, parts, WithdrawOptions{Order: o, passes: true})
 }
 
-// recordBatch logs a batch. done counts the batches before it. The previous release recognises a
-// withdrawal by its first row, so that it stays one after a rollback.
-func (o WithdrawOptions) recordBatch(ctx context.Context, q *eventsdb.Queries, done Withdrawn, b *stopBatch) error {
+// recordBatch logs a batch.
+func (o WithdrawOptions) recordBatch(ctx context.Context, q *eventsdb.Queries, action uuid.UUID, b *stopBatch) error {
 	stopped := states.SortedParts(slices.Concat(b.dead, b.barred))
-	if len(stopped) > 0 && !o.passes && done.Parts == done.Ended {
-		verb := inspect.Verb("withdraw")
-		if o.Everyone {
-			verb = "withdraw-all"
-		}
-		if err := o.record(ctx, q, done.Action, verb, nil); err != nil {
-			return err
-		}
-	}
-	if err := o.recordIfAny(ctx, q, done.Action, inspect.VerbPass, stopped); err != nil {
+	if err := o.recordIfAny(ctx, q, action, inspect.VerbPass, stopped); err != nil {
 		return err
 	}
-	return o.recordIfAny(ctx, q, done.Action, inspect.VerbEnd, b.ended)
+	return o.recordIfAny(ctx, q, action, inspect.VerbEnd, b.ended)
 }

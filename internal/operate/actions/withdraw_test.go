@@ -9,7 +9,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/outbox/outbox/internal/group/roster"
-	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/fixture"
 	"github.com/outbox/outbox/internal/operate/actions"
 	"github.com/outbox/outbox/internal/operate/inspect"
@@ -181,24 +180,4 @@ func withdraw(t *testing.T, db transaction.DB, parts ...states.Part) {
 	if err != nil || done.Parts != 1 {
 		t.Errorf("withdrew %d of %v, want 1: %v", done.Parts, parts, err)
 	}
-}
-
-// A worker of the previous release expands a replay without its request. Ending the replay must
-// still take those rows, and no first delivery.
-func TestReplayThatAnOldWorkerExpands(t *testing.T) {
-	t.Parallel()
-	db := fixture.DatabaseWithEvents(t, fixture.IsPublished, fixture.IsPublished, fixture.IsPublished)
-	fixture.RegisterSubscribers(t, db, "mail")
-	_, err := actions.Replay(t.Context(), db.Pool, "mail", actions.ReplayOptions{})
-	expect.NoError(t, err)
-	const owe = "INSERT INTO events.outbox_owed SELECT id, 'mail', aggregate_type, aggregate_id, false FROM events.outbox WHERE id = "
-	db.Exec(t, "-- name: ExpandOnward :many\nWITH plain AS (UPDATE events.outbox_owed SET onward = false) "+owe+"2")
-	db.Exec(t, owe+"3")
-	expect.Equal(t, "requests", fixture.QueryValue[int](t, db, "SELECT count(DISTINCT request) FROM events.outbox_owed"), 1)
-
-	parts, err := inspect.FindUndelivered(t.Context(), db.Pool, inspect.Filter{State: states.InReplay})
-	expect.NoError(t, err)
-	_, err = actions.Withdraw(t.Context(), db.Pool, parts, actions.WithdrawOptions{State: states.InReplay})
-	expect.NoError(t, err)
-	assertOwedRows(t, db, "3 mail")
 }

@@ -275,7 +275,8 @@ type FirstOfActionRow struct {
 	About    string
 }
 
-// Returns the first row of an action, except for the row that marks a withdrawal.
+// Returns the first row of an action, except for the marker that earlier releases logged before a
+// withdrawal.
 // Index: outbox_action_pkey.
 func (q *Queries) FirstOfAction(ctx context.Context, id uuid.UUID) (FirstOfActionRow, error) {
 	row := q.db.QueryRow(ctx, FirstOfAction, id)

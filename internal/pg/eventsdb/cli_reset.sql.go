@@ -28,7 +28,6 @@ TRUNCATE
     events.outbox_scheduled,
     events.outbox,
     events.outbox_owed,
-    events.outbox_delivery,
     events.outbox_attempt,
     events.outbox_action,
     events.outbox_minute,

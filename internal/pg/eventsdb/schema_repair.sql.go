@@ -120,23 +120,6 @@ func (q *Queries) ForgetOrphanedAttempts(ctx context.Context) error {
 	return err
 }
 
-const ForgetOrphanedDeliveries = `-- name: ForgetOrphanedDeliveries :exec
-DELETE FROM events.outbox_delivery d
-WHERE NOT EXISTS (
-    SELECT FROM events.outbox o
-    WHERE o.id = d.outbox_id
-        AND o.occurred_at <= d.settled_at
-)
-`
-
-// Deletes the rows of events.outbox_delivery whose event no longer exists. A record that is
-// older than its event is deleted too: the id was reused, and a subscriber would miss the new
-// event.
-func (q *Queries) ForgetOrphanedDeliveries(ctx context.Context) error {
-	_, err := q.db.Exec(ctx, ForgetOrphanedDeliveries)
-	return err
-}
-
 const ForgetOrphanedMarks = `-- name: ForgetOrphanedMarks :exec
 WITH
 orphaned AS MATERIALIZED (

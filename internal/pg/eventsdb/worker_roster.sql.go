@@ -538,8 +538,6 @@ func (q *Queries) RosterTime(ctx context.Context) (pgtype.Timestamptz, error) {
 const SaveLineage = `-- name: SaveLineage :exec
 UPDATE events.outbox_subscriber s
 SET known_types = $1::text[],
-    moved_types = '{}',
-    moved_except = '{}',
     former_names = $2::text[],
     links = $3::jsonb
 WHERE s.name = $4::text

@@ -1006,7 +1006,7 @@ CREATE TABLE events.outbox_subscriber (
     -- Deploys (09_deploys.sql). A move hands a type, with its backlog, to another subscriber.
     registration    BIGINT,                        -- the group's fencing token
     known_types     TEXT[] NOT NULL DEFAULT '{}',  -- its present and its dropped types
-    moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- unused, but workers of schema 28 read it
+    moved_types     TEXT[] NOT NULL DEFAULT '{}',  -- unused, but workers of schema 29 write it
     moved_except    TEXT[] NOT NULL DEFAULT '{}',  -- likewise
     former_names    TEXT[] NOT NULL DEFAULT '{}',  -- without the group
 
@@ -1140,7 +1140,7 @@ CREATE TABLE events.outbox_receipt (
 );
 
 CREATE TABLE events.outbox_delivery (
-    outbox_id   BIGINT NOT NULL REFERENCES events.outbox (id) ON DELETE CASCADE,
+    outbox_id   BIGINT NOT NULL,
     subscriber  TEXT NOT NULL,
     dead        BOOLEAN NOT NULL DEFAULT false,  -- false: delivered
     settled_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
@@ -1171,19 +1171,13 @@ CREATE FUNCTION events.outbox_blockers(
 RETURNS TABLE (event_id BIGINT, replayed BOOLEAN)
 LANGUAGE sql STABLE
 AS $$
-    (SELECT w.outbox_id,
-            NOT w.onward AND w.retry_count = 0 AND w.last_error IS NULL AND w.next_retry_at <= now()
-     FROM events.outbox_owed w
-     WHERE w.aggregate_type = ANY (ARRAY[of_type]) AND w.aggregate_id = of_id
-       AND w.subscriber = subscriber_name
-       AND w.outbox_id <= last_id AND w.next_retry_at < 'infinity'
-     ORDER BY w.aggregate_type, w.outbox_id OFFSET 0)
-    UNION ALL
-    (SELECT e.id, false FROM events.outbox e
-     WHERE NOT named AND e.aggregate_type = ANY (ARRAY[of_type]) AND e.aggregate_id = of_id
-       AND e.id <= last_id AND e.published_at IS NULL AND e.next_retry_at < 'infinity'
-       AND NOT EXISTS (SELECT FROM events.outbox_bit(subscriber_name, e.id))
-     ORDER BY e.aggregate_type, e.id OFFSET 0)
+    SELECT w.outbox_id,
+           NOT w.onward AND w.retry_count = 0 AND w.last_error IS NULL AND w.next_retry_at <= now()
+    FROM events.outbox_owed w
+    WHERE w.aggregate_type = ANY (ARRAY[of_type]) AND w.aggregate_id = of_id
+      AND w.subscriber = subscriber_name
+      AND w.outbox_id <= last_id AND w.next_retry_at < 'infinity'
+    ORDER BY w.aggregate_type, w.outbox_id OFFSET 0
 $$;
 
 CREATE FUNCTION events.outbox_unmarked(
@@ -1887,7 +1881,7 @@ CREATE TABLE events.outbox_period (
     unread          INT8MULTIRANGE NOT NULL,
     published_from  TIMESTAMPTZ NOT NULL,
     unpublished     INT8MULTIRANGE,   -- the unpublished ids when a standby brought a new subscriber
-    backlog_to      BIGINT,           -- the highest id at a drop; only schema 28 reads it
+    backlog_to      BIGINT,           -- the highest id at a drop; nothing reads it
     PRIMARY KEY (subscriber, number)
 );
 
@@ -1991,11 +1985,7 @@ CREATE FUNCTION events.outbox_fence(subscriber_name TEXT, token BIGINT) RETURNS 
 LANGUAGE plpgsql
 AS $$
 BEGIN
-    IF subscriber_name = '' THEN
-        PERFORM WHERE NOT EXISTS (
-            SELECT FROM events.outbox_subscriber s
-            WHERE s.group_name = '' AND s.missing_since IS NULL AND s.types IS NOT NULL);
-    ELSIF pg_try_advisory_xact_lock_shared(x'66656e63'::int, hashint8(token)) THEN -- "fenc"
+    IF pg_try_advisory_xact_lock_shared(x'66656e63'::int, hashint8(token)) THEN -- "fenc"
         PERFORM FROM events.outbox_subscriber s
         WHERE s.name = subscriber_name AND s.registration = token;
     END IF;
@@ -3128,53 +3118,6 @@ BEGIN
         BEGIN
             EXECUTE $outbox_sql$
 SET LOCAL lock_timeout = '1s';
--- db/schema/16_earlier_release.sql
-CREATE FUNCTION events.outbox_assign_request() RETURNS TRIGGER
-LANGUAGE plpgsql STABLE SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off SET jit = off
-AS $$
-BEGIN
-    IF TG_RELID = to_regclass('events.outbox_owed') THEN
-        NEW.request := COALESCE((
-            SELECT w.request FROM events.outbox_owed w
-            WHERE w.subscriber = ANY (ARRAY[NEW.subscriber]) AND w.onward
-              AND isfinite(w.next_retry_at)
-            ORDER BY w.subscriber, w.outbox_id LIMIT 1), md5(now()::text)::uuid);
-    END IF;
-    RETURN NEW;
-END
-$$;
-REVOKE ALL ON FUNCTION events.outbox_assign_request() FROM PUBLIC;
-
-CREATE TRIGGER outbox_assign_request
-BEFORE INSERT ON events.outbox_owed
-FOR EACH ROW
-WHEN (NEW.request IS NULL AND NEW.last_error IS NULL AND current_query() ~ 'name: ExpandOnward')
-EXECUTE FUNCTION events.outbox_assign_request();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 21';
-$outbox_sql$;
-            RETURN;
-        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-            IF try = 10 THEN
-                RAISE;
-            END IF;
-        END;
-        PERFORM pg_catalog.pg_sleep(2);
-    END LOOP;
-END
-$outbox_step$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-DO $outbox_step$
-BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 21' THEN
-        RETURN;
-    END IF;
-    FOR try IN 1..10 LOOP
-        BEGIN
-            EXECUTE $outbox_sql$
-SET LOCAL lock_timeout = '1s';
 -- db/schema/17_privileges.sql
 DO $$
 DECLARE
@@ -3250,7 +3193,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 22';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 21';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3267,7 +3210,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 22' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 21' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3576,6 +3519,7 @@ DROP FUNCTION IF EXISTS events.schedule(key text, at timestamp with time zone, a
 DROP TABLE
     events.outbox_action,
     events.outbox_deleted,
+    events.outbox_delivery,
     events.outbox_discarded,
     events.outbox_endpoint,
     events.outbox_group,
@@ -3602,7 +3546,6 @@ DROP TRIGGER IF EXISTS outbox_keep_retry_count ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_note_publish ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_notify ON events.outbox;
 DROP TABLE events.outbox_attempt;
-DROP TABLE events.outbox_delivery;
 DROP TABLE events.outbox_owed;
 DROP INDEX IF EXISTS events.outbox_dead_idx;
 DO $$
@@ -3614,7 +3557,6 @@ END
 $$;
 DROP TABLE events.outbox_meta, events.outbox_committing, events.outbox_moved;
 DROP FUNCTION IF EXISTS events.outbox_announce_retry();
-DROP FUNCTION IF EXISTS events.outbox_assign_request();
 DROP FUNCTION IF EXISTS events.outbox_check_owed();
 DROP FUNCTION IF EXISTS events.outbox_clear_marks();
 DROP FUNCTION IF EXISTS events.outbox_end_registration();
