@@ -1085,7 +1085,7 @@ $$;
 REVOKE ALL ON FUNCTION events.outbox_assign_request() FROM PUBLIC;
 
 -- Stores the stops and the requests of the actions that earlier releases have only logged. In
--- doubt, a delivery is stopped, and is no request. Publishers need not wait for the first part.
+-- doubt, a delivery is stopped, and is no request. Workers need not wait for the first part.
 -- `outbox migrate up` repeats this definition, for the actions that follow the migration.
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_convert_log(stops BOOLEAN, requests BOOLEAN)
@@ -1094,8 +1094,10 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
 BEGIN
-    -- The first part also runs before the column `stored` exists, and so reads it from JSON.
-    IF NOT EXISTS (SELECT FROM events.outbox_action a WHERE NOT to_jsonb(a) @> '{"stored": true}')
+    -- Alone, the first part fills a new table, so it also reads the actions that an interrupted run
+    -- has stored. The column `stored` may not exist then, and so is read from JSON.
+    IF NOT EXISTS (SELECT FROM events.outbox_action a
+                   WHERE NOT (requests AND to_jsonb(a) @> '{"stored": true}'))
     THEN
         RETURN;
     END IF;
@@ -1123,7 +1125,7 @@ BEGIN
             FROM events.outbox_action a
             CROSS JOIN unnest(a.outbox_ids, a.subscribers) d (id, name)
             JOIN events.outbox e ON e.id = d.id
-            WHERE NOT to_jsonb(a) @> '{"stored": true}'
+            WHERE NOT (requests AND to_jsonb(a) @> '{"stored": true}')
               AND a.verb IN ('pass', 'discard', 'retry', 'resend', 'restore', 'end')
             GROUP BY a.id, a.done_at, d.name, e.event_type),
         records AS (
