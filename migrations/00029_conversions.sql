@@ -1,10 +1,9 @@
--- Converts three kinds of state that only workers of schema 26 and earlier wrote. Those workers
--- must have stopped. Each conversion reads events only if it has work, and can be repeated. The
--- last part adds triggers, and makes publishers wait for a moment.
+-- Converts the state that the workers of schema 28 and earlier wrote. Those workers must have
+-- stopped, and only publishers keep running. Each conversion can be repeated.
 --
--- Workers of schema 28 can keep running. They still use outbox_delivery, outbox_advance,
--- moved_types and moved_except, so those stay. Only the last part locks a table against them. A
--- worker that an earlier lock had stopped would keep the locks that the last part needs.
+-- No work that grows with the data runs while publishers wait. Part 7 locks the workers' tables for
+-- its conversions, and publishers use none of those. Only part 9 locks the publishers' tables, and
+-- it changes nothing but the catalog. A worker that still runs waits from part 7 on.
 
 -- +goose Up
 SET LOCAL lock_timeout = '1s';
@@ -1271,8 +1270,7 @@ END
 $$;
 -- +goose StatementEnd
 
--- A role may do with the new objects what it may do with owed rows and bits. Workers of schema 28
--- need that too, because they call outbox_settle.
+-- A role may do with the new objects what it may do with owed rows and bits.
 -- +goose StatementBegin
 DO $$
 DECLARE
@@ -1303,36 +1301,25 @@ END
 $$;
 -- +goose StatementEnd
 
--- 7. Triggers, requests, the order of commits, and the keys of scheduled events. db/schema explains
--- these objects.
+-- 7. The new columns and triggers of the workers' tables, the mirror of retries, and the requests.
 --
--- Publishers and workers lock these tables in any order. So each try gets all locks or releases
--- them within a second, before PostgreSQL would end a publisher for a deadlock. The last lock waits
--- for the running transactional handlers.
+-- Other sessions lock these tables in any order, so each try gets all locks or releases them.
 -- +goose StatementBegin
 DO $$
-DECLARE
-    last_try BOOLEAN;
 BEGIN
     -- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
     SET LOCAL lock_timeout = '2s';
     LOCK TABLE events.outbox, events.outbox_scheduled IN SHARE UPDATE EXCLUSIVE MODE;
     FOR try IN 1..10 LOOP
         BEGIN
-            last_try := true; -- a long transaction must not make publishers wait ten times
-            SET LOCAL lock_timeout = '800ms';
-            LOCK TABLE events.outbox IN SHARE ROW EXCLUSIVE MODE;
-            last_try := try = 10;
+            SET LOCAL lock_timeout = '400ms'; -- for the running transactional handlers
+            LOCK TABLE events.outbox_owed, events.outbox_mark IN ACCESS EXCLUSIVE MODE;
             SET LOCAL lock_timeout = '40ms';
-            LOCK TABLE events.outbox_scheduled, events.outbox_subscriber
-                IN SHARE ROW EXCLUSIVE MODE;
-            LOCK TABLE events.outbox_action IN ACCESS EXCLUSIVE MODE;
-            SET LOCAL lock_timeout = '400ms';
-            LOCK TABLE events.outbox_owed, events.outbox_mark, events.outbox_subscription
-                IN ACCESS EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_subscriber IN SHARE ROW EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_action, events.outbox_subscription IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
-            IF last_try THEN
+            IF try = 10 THEN
                 RAISE;
             END IF;
             PERFORM pg_sleep(0.1);
@@ -1408,6 +1395,7 @@ $$;
 -- +goose StatementEnd
 DROP FUNCTION events.outbox_convert_log;
 
+-- 8. The order of commits, and the keys of scheduled events. db/schema explains these objects.
 -- pg_restore --clean with an older backup leaves these tables, and the functions below.
 DROP TABLE IF EXISTS events.outbox_committing, events.outbox_moved;
 
@@ -1628,11 +1616,6 @@ DEFERRABLE INITIALLY DEFERRED
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_keep_order();
 
-CREATE TRIGGER outbox_note_publish
-BEFORE INSERT ON events.outbox
-FOR EACH ROW
-EXECUTE FUNCTION events.outbox_note_publish();
-
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_refuse_key() RETURNS TRIGGER
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -1644,13 +1627,6 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
-CREATE TRIGGER outbox_refuse_key
-AFTER UPDATE OF event_type ON events.outbox_scheduled
-FOR EACH ROW
-WHEN (NEW.event_type <> OLD.event_type
-      AND (NEW.aggregate_type <> OLD.aggregate_type OR NEW.aggregate_id <> OLD.aggregate_id))
-EXECUTE FUNCTION events.outbox_refuse_key();
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION events.outbox_move_due(
@@ -1734,9 +1710,69 @@ END
 $$;
 -- +goose StatementEnd
 
-CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
-LANGUAGE sql STABLE PARALLEL SAFE
-AS 'SELECT 29';
+-- 9. The triggers of the publishers' tables. This is one statement, so that psql applies all of it
+-- or nothing.
+--
+-- Publishers lock the two tables in any order. So each try gets both locks or releases them within
+-- a second, before PostgreSQL would end a publisher for a deadlock. A writer that already waits for
+-- this transaction has less time left, so no try queues behind one.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    last_try BOOLEAN;
+BEGIN
+    SET LOCAL lock_timeout = '2s'; -- in psql, the lock against vacuum has ended with its statement
+    LOCK TABLE events.outbox, events.outbox_scheduled IN SHARE UPDATE EXCLUSIVE MODE;
+    FOR try IN 1..20 LOOP
+        BEGIN
+            last_try := try = 20;
+            IF EXISTS (
+                WITH RECURSIVE waiting (pid) AS (
+                    SELECT pg_backend_pid()
+                    UNION
+                    SELECT l.pid FROM pg_locks l, waiting w
+                    WHERE NOT l.granted AND w.pid = ANY (pg_blocking_pids(l.pid)))
+                SELECT FROM waiting JOIN pg_locks l USING (pid)
+                WHERE pid <> pg_backend_pid() AND l.mode = 'RowExclusiveLock'
+                  AND l.relation = ANY ('{events.outbox, events.outbox_scheduled}'::regclass[]))
+            THEN
+                RAISE lock_not_available USING MESSAGE =
+                    'a transaction that writes events waits for this migration: stop the workers';
+            END IF;
+            last_try := true; -- a long transaction must not make publishers wait many times
+            SET LOCAL lock_timeout = '800ms';
+            LOCK TABLE events.outbox IN SHARE ROW EXCLUSIVE MODE;
+            last_try := try = 20;
+            SET LOCAL lock_timeout = '40ms';
+            LOCK TABLE events.outbox_scheduled IN SHARE ROW EXCLUSIVE MODE;
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            IF last_try THEN
+                RAISE;
+            END IF;
+            PERFORM pg_sleep(0.1);
+        END;
+    END LOOP;
+
+    CREATE TRIGGER outbox_note_publish
+    BEFORE INSERT ON events.outbox
+    FOR EACH ROW
+    EXECUTE FUNCTION events.outbox_note_publish();
+
+    CREATE TRIGGER outbox_refuse_key
+    AFTER UPDATE OF event_type ON events.outbox_scheduled
+    FOR EACH ROW
+    WHEN (NEW.event_type <> OLD.event_type
+          AND (NEW.aggregate_type <> OLD.aggregate_type OR NEW.aggregate_id <> OLD.aggregate_id))
+    EXECUTE FUNCTION events.outbox_refuse_key();
+
+    CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
+    LANGUAGE sql STABLE PARALLEL SAFE
+    AS 'SELECT 29';
+END
+$$;
+-- +goose StatementEnd
+SET LOCAL lock_timeout = '1s';
 
 -- +goose Down
 -- Schema 28 can read all converted state.
@@ -1751,7 +1787,9 @@ WHERE s.group_name = '' AND s.since < 'infinity' AND s.missing_since IS NULL AND
     WHERE e.published_at >= s.since AND e.event_type LIKE ANY (s.patterns)
       AND get_bit(m.bits, (e.id & 1023)::int) IS DISTINCT FROM 1);
 
--- Other sessions lock these tables in any order, so each try gets all locks or releases them.
+-- Other sessions lock these tables in any order, so each try gets all locks or releases them. The
+-- publishers' tables come after the work on the data. As in part 9, no try queues behind a session
+-- that waits for this one.
 -- +goose StatementBegin
 DO $$
 DECLARE
@@ -1760,14 +1798,35 @@ DECLARE
 BEGIN
     FOR try IN 1..30 LOOP
         BEGIN
+            last_try := try = 30;
+            SET LOCAL lock_timeout = '40ms';
+            LOCK TABLE events.outbox_owed, events.outbox_subscriber, events.outbox_mark,
+                events.outbox_action, events.outbox_subscription IN ACCESS EXCLUSIVE MODE;
+
+            -- The mirror ends, and adopted dead letters are stored in their rows again.
+            DROP FUNCTION events.outbox_follow_failure, events.outbox_hand_over_columns,
+                events.outbox_mirror CASCADE;
+            DELETE FROM events.outbox_group WHERE name = '';
+            IF (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) THEN
+                WITH adopted AS (DELETE FROM events.outbox_owed w WHERE w.subscriber = 'own-poller'
+                                 RETURNING w.outbox_id)
+                UPDATE events.outbox e SET next_retry_at = NULL
+                WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
+                  AND e.id NOT IN (SELECT a.outbox_id FROM adopted a);
+            END IF;
+
+            IF EXISTS (SELECT FROM pg_locks l
+                       WHERE NOT l.granted AND pg_backend_pid() = ANY (pg_blocking_pids(l.pid)))
+            THEN
+                RAISE lock_not_available USING MESSAGE =
+                    'another session waits for this rollback: stop the workers';
+            END IF;
             last_try := true; -- a long transaction must not make publishers wait many times
             SET LOCAL lock_timeout = '600ms';
             LOCK TABLE events.outbox IN ACCESS EXCLUSIVE MODE;
             last_try := try = 30;
             SET LOCAL lock_timeout = '40ms';
-            LOCK TABLE events.outbox_scheduled, events.outbox_owed, events.outbox_subscriber,
-                events.outbox_mark, events.outbox_action, events.outbox_subscription
-                IN ACCESS EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_scheduled IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
             IF last_try THEN
@@ -1779,18 +1838,6 @@ BEGIN
     SET LOCAL lock_timeout = '300ms';
     mover := regexp_replace(mover, 'IF moved > 0 THEN[^;]*;[^;]*;[^;]*;', '');
     EXECUTE regexp_replace(mover, 'CASE WHEN SQLSTATE[^;]*END,', 'left(SQLERRM, 1000),');
-
-    -- The mirror ends, and adopted dead letters are stored in their rows again.
-    DROP FUNCTION events.outbox_follow_failure, events.outbox_hand_over_columns,
-        events.outbox_mirror CASCADE;
-    DELETE FROM events.outbox_group WHERE name = '';
-    IF (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) THEN
-        WITH adopted AS (DELETE FROM events.outbox_owed w WHERE w.subscriber = 'own-poller'
-                         RETURNING w.outbox_id)
-        UPDATE events.outbox e SET next_retry_at = NULL
-        WHERE e.published_at IS NULL AND e.next_retry_at IS NOT NULL
-          AND e.id NOT IN (SELECT a.outbox_id FROM adopted a);
-    END IF;
 END
 $$;
 -- +goose StatementEnd
