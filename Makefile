@@ -150,6 +150,9 @@ bench/report: ## the same, written into that page; all rows take over an hour (R
 bench/costs: ## measure what each index and trigger costs an insert and a mark; about 2 minutes
 	@$(MAKE) --no-print-directory bench BENCH=Costs
 
+bench/instructions: ## count the server's instructions for a publish, with valgrind; about 2 minutes
+	@$(MAKE) --no-print-directory bench BENCH=Instructions
+
 bench/debezium: ROUNDS = 3
 bench/debezium: jars ## measure `outbox run` beside Debezium; about 10 minutes (ROUNDS=3 RELAYS='outbox tuned old=bin/outbox-old' PROFILE=cpu)
 	go test -vet=off -run '^$$' -bench '^BenchmarkDebezium$$' -benchtime 1x -timeout 0 ./bench -args -rounds='$(ROUNDS)' -relays='$(RELAYS)' -relay-profile='$(PROFILE)'
