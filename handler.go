@@ -28,6 +28,9 @@ type Event = event.Event
 // fields.
 type Metadata = event.Metadata
 
+// Renumbering has the ids From and To of an event that took a new id at its commit: see [Publish].
+type Renumbering = event.Renumbering
+
 // Handler handles one event at a time. It has a single method:
 //
 //	Handle(ctx context.Context, e *Event) error

@@ -54,10 +54,11 @@ type SQLTx interface {
 // within a transaction in the order of the calls.
 //
 // For that, an event takes a new id at the commit if another transaction has meanwhile committed a
-// later event of its aggregate. The returned id then belongs to no event. If tx has used that id,
-// in [LookupPublicID] or a foreign key, the commit fails instead, with SQLSTATE 40001, and you can
-// retry the transaction. The id never changes if all publishers of the aggregate lock its row
-// before they publish, or set [Message.LockAggregate]. Do one of these if you keep the id.
+// later event of its aggregate. The returned id then belongs to no event, but the public id that
+// [LookupPublicID] returns in tx stays. If a foreign key refers to the id and does not cascade, the
+// commit fails instead, with SQLSTATE 40001, and you can retry the transaction. The id never changes
+// if all publishers of the aggregate lock its row before they publish, or set
+// [Message.LockAggregate]. Do one of these if you keep the id.
 //
 // An invalid message returns an [InvalidMessageError] before anything is sent. Any other error may
 // have aborted the transaction: roll it back.
@@ -94,7 +95,8 @@ func PublishBatchSQL(ctx context.Context, tx SQLTx, messages []Message) ([]int64
 
 // PublishWithoutTransaction writes an event through a pool or a connection, and so commits it
 // immediately. Use it only for an event that accompanies no database change, such as an external
-// signal.
+// signal. The event keeps the returned id. The role also needs EXECUTE on
+// events.outbox_take_turns, which all roles have unless you revoke it.
 //
 // It gives up the outbox's atomicity: a crash between this call and another write loses one of the
 // two. After a network error, or if ctx is cancelled, the event may or may not have been stored.
@@ -160,11 +162,12 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 }
 
 // LookupPublicID returns the public id of an event: the id that its receivers see. It also works in
-// the transaction that published the event, which then fails rather than change the id: see
-// [Publish]. Rolling back to an earlier savepoint undoes that protection. For an unknown id,
+// the transaction that published the event. Call it there, because the event can take a new id at
+// the commit, while its public id stays: see [Publish]. For an unknown id,
 // errors.Is(err, pgx.ErrNoRows) is true.
 //
-// The database role needs SELECT on events.outbox_meta, which [Publish] does not require.
+// The database role needs SELECT on events.outbox_meta, which [Publish] does not require. For an id
+// that no publish has returned, it also needs SELECT on the column payload, which notes the first id.
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {
 	if pgusable.IsNil(db) {
 		db = pgsession.NilPool

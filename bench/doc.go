@@ -150,6 +150,11 @@
 // others is the outbox's table without the named index, trigger or foreign key. The role must be a
 // superuser.
 //
+// # Instructions
+//
+// The instructions that the server runs for a publishing transaction, counted by valgrind. The floor
+// is the same transaction on a basic outbox table. README.md has the cases.
+//
 // # Idle
 //
 // The statements a second, and the share of one core, of a worker that has nothing to do.

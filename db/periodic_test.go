@@ -274,7 +274,7 @@ func TestHeldByOther(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	exec(t, other, "BEGIN", "SELECT events.publish('order', 1, 'Placed', '{}')")
+	exec(t, other, "BEGIN", "SET CONSTRAINTS ALL IMMEDIATE", "SELECT events.publish('order', 1, 'Placed', '{}')")
 	check("a silent publisher", eventsdb.CloseGateRow{})
 	exec(t, other, "COMMIT")
 	check("nobody", eventsdb.CloseGateRow{Closed: true})

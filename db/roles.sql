@@ -25,6 +25,8 @@ GRANT INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at),
 GRANT EXECUTE ON FUNCTION events.aggregate_id(TEXT, TEXT), events.aggregate_id(TEXT, ANYELEMENT),
     events.publish(TEXT, TEXT, TEXT, JSONB, INT, TEXT, TEXT, TEXT),
     events.publish(TEXT, ANYELEMENT, TEXT, JSONB, INT, TEXT, TEXT, TEXT) TO outbox_publisher;
+-- For PublishWithoutTransaction and `outbox publish`:
+GRANT EXECUTE ON FUNCTION events.outbox_take_turns TO outbox_publisher;
 GRANT SELECT (key), INSERT, UPDATE, DELETE ON events.outbox_scheduled TO outbox_publisher;
 GRANT EXECUTE ON FUNCTION events.cancel,
     events.schedule(TEXT, TIMESTAMPTZ, TEXT, TEXT, TEXT, JSONB, INT, TEXT, TEXT, TEXT),

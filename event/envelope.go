@@ -41,6 +41,8 @@ type Metadata struct {
 	// AggregateKey is the key that the aggregate's id was derived from, as the publisher stored it.
 	// Prefer [Event.AggregateKey], which verifies the key against the id.
 	AggregateKey string `json:"aggregate_key,omitempty"`
+	// Renumbered has the event's first id, if it took a new one at its commit.
+	Renumbered Renumbering `json:"renumbered,omitzero"`
 }
 
 // ErrNotEnvelope is returned by [ParseEnvelope] if the payload has a different structure.
@@ -99,6 +101,8 @@ func parseMetadata(object []byte) Metadata {
 			m.Attributes = parseAttributes(value)
 		case `"data_base64"`:
 			m.Binary = string(value) == "true"
+		case `"renumbered"`:
+			m.Renumbered = ParseRenumbering(value)
 		}
 	}
 	return m

@@ -94,7 +94,7 @@ func TestRepairUnderRowSecurity(t *testing.T) {
 	if err := migrations.Up(t.Context(), c, nil); err != nil {
 		t.Fatal(err)
 	}
-	execOn(t, c, fourOwed+`; INSERT INTO events.outbox_receipt VALUES (3, 'mail');
+	execOn(t, c, fourOwed+`; INSERT INTO events.outbox_receipt VALUES (3, 'mail'); SET CONSTRAINTS ALL IMMEDIATE;
 		ALTER TABLE events.outbox ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY`)
 	assertWhole(t, c)
 	for _, damage := range []string{"ALTER TABLE events.outbox_owed DROP CONSTRAINT outbox_owed_outbox_id_fkey", "DELETE FROM events.outbox_meta"} {

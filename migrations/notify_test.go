@@ -142,17 +142,13 @@ func TestNotify(t *testing.T) {
 		}
 	})
 
-	t.Run("none with the trigger switched off, until it is on again", func(t *testing.T) {
+	t.Run("none with the trigger switched off, until Up repairs it", func(t *testing.T) {
 		exec(t, db, "ALTER TABLE events.outbox DISABLE TRIGGER outbox_notify", insert)
 		if got := e.received(t); got != 0 {
 			t.Errorf("off: %d notifications, want 0", got)
 		}
 		up(t, db)
 		exec(t, db, insert)
-		if got := e.received(t); got != 0 {
-			t.Errorf("off, after Up: %d notifications, want 0", got)
-		}
-		exec(t, db, "ALTER TABLE events.outbox ENABLE TRIGGER outbox_notify", insert)
 		if got := e.received(t); got != 1 {
 			t.Errorf("on: %d notifications, want 1", got)
 		}

@@ -172,9 +172,9 @@ func TestSecurityDefinerRules(t *testing.T) {
 func needsNoSearchPath(body string) bool {
 	harmless := regexp.MustCompile(strings.Join([]string{
 		`--.*|x?'[^']*'|:=|::(integer|int|boolean)\b|(::)?pg_catalog\.\w+|OPERATOR\(pg_catalog\.[=<>]+\)`,
-		`\bevents\.\w+|\b(NEW|OLD|c)\.(\w+|\*)|\b(noted|hashes|ignored|c|NEW|TG_RELID)\b|[\s(),;\[\]]`,
-		`\b(\d+|DECLARE|INTEGER|BEGIN|END|IF|THEN|ELSE|IS|NOT|NULL|AND|OR|PERFORM|RETURN|(?i:true|false)|ARRAY)\b`,
-		`\b(CASE\s+WHEN|EXCEPTION WHEN \w+|INSERT INTO|VALUES|DELETE FROM|WHERE|SET CONSTRAINTS|DEFERRED)\b`,
+		`\bevents\.\w+|\bNEW\.\w+|\b(state|at_commit|postpones|drawn|NEW|TG_RELID)\b|[\s(),;\[\]]`,
+		`\b(\d+|DECLARE|BIGINT|BOOLEAN|BEGIN|END|IF|THEN|ELSIF|ELSE|IS|NOT|NULL|AND|OR|PERFORM|RETURN|(?i:true|false))\b`,
+		`\b(CASE\s+WHEN|EXCEPTION WHEN \w+|ANY|INSERT INTO|VALUES|id, aggregate_id, is_last)\b`,
 	}, "|"))
 	return harmless.ReplaceAllString(body, "") == ""
 }

@@ -151,9 +151,6 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	case schema.KindTable:
 		return r.createTable(ctx, d)
 	case schema.KindLogging:
-		if want.Definition == "off" { // these tables are small
-			return r.run(ctx, "ALTER TABLE events."+want.Relation+" SET UNLOGGED")
-		}
 		return manualRepairError("ALTER TABLE events." + want.Relation + " SET LOGGED, which rewrites the table while publishers wait")
 	case schema.KindIdentity:
 		// The publication's consumers depend on this setting, so the operator must decide.
@@ -189,7 +186,9 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	case schema.KindAutovacuum:
 		return r.run(ctx, alter+"SET ("+want.Definition+")")
 	case schema.KindFunction:
-		return r.createFunction(ctx, want)
+		// PostgreSQL lets PUBLIC execute every new function, so a SECURITY DEFINER function must lose
+		// that privilege in the same transaction. Its body can name a function that is still missing.
+		return r.restrictAfter(ctx, "SET LOCAL check_function_bodies = off; "+want.Definition, want.Name)
 	case schema.KindExecute:
 		// Restoring a dump without its privileges lets PUBLIC execute every function.
 		return r.restrictAfter(ctx, "", want.Name)
@@ -310,27 +309,22 @@ func (r *repairer) createTable(ctx context.Context, d schema.Difference) error {
 		}
 		columns = append(columns, text)
 	}
-	return r.run(ctx, "CREATE TABLE events."+quoted(d.Want.Name)+" ("+strings.Join(columns, ", ")+")")
-}
-
-// createFunction restores a function. The expected definitions are those of the default NOTIFY
-// mode, so after restoring a notify function it reapplies the database's current mode.
-func (r *repairer) createFunction(ctx context.Context, want schema.Object) error {
-	// PostgreSQL lets PUBLIC execute every new function, so a SECURITY DEFINER function must lose
-	// that privilege in the same transaction.
-	if err := r.restrictAfter(ctx, want.Definition, want.Name); err != nil {
-		return err
+	table := "TABLE events." + quoted(d.Want.Name)
+	statement := "CREATE " + table + " (" + strings.Join(columns, ", ") + ")"
+	hasKey := false
+	for _, o := range expected.Objects {
+		switch {
+		case o.Relation != d.Want.Name:
+		case o.Kind == schema.KindPrimaryKey:
+			hasKey = true
+		case o.Kind == schema.KindLogging && o.Definition == "off":
+			statement += "; ALTER " + table + " SET UNLOGGED"
+		}
 	}
-	if !strings.HasPrefix(want.Name, "outbox_notify") {
-		return nil
+	if !hasKey { // A publication would otherwise refuse its deletes.
+		statement += "; ALTER " + table + " REPLICA IDENTITY FULL"
 	}
-	var allExist bool
-	err := r.conn.QueryRow(ctx, `SELECT to_regprocedure('events.outbox_notify()') IS NOT NULL AND to_regprocedure('events.outbox_notify_mode()') IS NOT NULL
-		AND to_regprocedure('events.outbox_set_notify(text)') IS NOT NULL`).Scan(&allExist)
-	if err != nil || !allExist {
-		return err
-	}
-	return r.run(ctx, "SELECT events.outbox_set_notify(events.outbox_notify_mode())")
+	return r.run(ctx, statement)
 }
 
 // repairSequence ensures that events.outbox.id uses and owns a sequence, and that the sequence is

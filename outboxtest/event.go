@@ -56,7 +56,7 @@ func (r *row) event() *outbox.Event {
 	at := r.OccurredAt.UTC()
 	return &outbox.Event{
 		ID:            r.ID,
-		PublicID:      event.PublicID(r.Namespace, r.ID, at),
+		PublicID:      event.PublicID(r.Namespace, envelope.Metadata.Renumbered.FirstID(r.ID), at),
 		AggregateType: r.AggregateType,
 		AggregateID:   r.AggregateID,
 		Type:          r.EventType,

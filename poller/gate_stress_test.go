@@ -213,6 +213,12 @@ func (p *stressPublisher) publish(transactions int) (events int, err error) {
 
 // fillTransaction publishes up to three events in random ways, and may then sleep or roll back.
 func (p *stressPublisher) fillTransaction(tx pgx.Tx) (events int, err error) {
+	if p.random.IntN(3) == 0 { // The transaction then takes the gate before its commit.
+		_, err := tx.Exec(context.Background(), "SET CONSTRAINTS ALL IMMEDIATE")
+		if err != nil {
+			return 0, err
+		}
+	}
 	ctx := context.Background()
 	for range 1 + p.random.IntN(3) {
 		switch p.random.IntN(8) {

@@ -87,6 +87,17 @@ func (b *bundle) gateHolders() (n int) {
 	return n
 }
 
+// beginSilently begins a transaction that takes the gate at its insert, instead of at its commit.
+func beginSilently(t *testing.T, db *pgtest.DB) pgx.Tx {
+	t.Helper()
+	tx := begin(t, db)
+	_, err := tx.Exec(t.Context(), "SET CONSTRAINTS ALL IMMEDIATE")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tx
+}
+
 // TestGate tests the advisory lock that switches between notifications (closed) and polling (open).
 // A "silent" publisher is one that found the gate open, and so commits without NOTIFY.
 func TestGate(t *testing.T) {
@@ -144,9 +155,9 @@ func TestGate(t *testing.T) {
 	t.Run("an open transaction does not delay other publishers' events", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		slow := begin(t, db)
+		slow := beginSilently(t, db)
 		insert(t, slow, 1)
-		early := begin(t, db)
+		early := beginSilently(t, db)
 		insert(t, early, 2)
 		b := start(t, db, nil)
 		b.listen(db)
@@ -250,7 +261,7 @@ func TestGate(t *testing.T) {
 	t.Run("a gate that waits for an open transaction does not delay a takeover", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		slow := begin(t, db)
+		slow := beginSilently(t, db)
 		insert(t, slow, 1)
 		b := start(t, db, nil)
 		b.waitGate(gate.Closing)
@@ -266,7 +277,7 @@ func TestGate(t *testing.T) {
 	t.Run("a timed-out attempt to close raises no error for the server to log", func(t *testing.T) {
 		t.Parallel()
 		db := pgtest.Database(t)
-		slow := begin(t, db)
+		slow := beginSilently(t, db)
 		insert(t, slow, 1)
 		conn := db.Connect(t)
 		if _, err := conn.Exec(t.Context(), "SET client_min_messages = log; SET lock_timeout = 0"); err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
@@ -246,6 +247,27 @@ func TestPublishWaitsForTheLockUntilInterrupted(t *testing.T) {
 		if tenants != "{acme}" {
 			t.Errorf("the events have the tenants %s", tenants)
 		}
+	}
+}
+
+// The command waits for its turn, whose holder meanwhile publishes for the same aggregate.
+func TestPublishPrintsTheIDThatTheEventKeeps(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	db.Exec(t, "ALTER FUNCTION events.outbox_take_turns SET lock_timeout = 0")
+	for _, event := range [][]string{nil, {"--lock-aggregate"}, {"--aggregate-type=invoice", "--aggregate-id", invoice, "--type=InvoicePaid", "--data=1"}} {
+		holder := db.Connect(t)
+		_, err := holder.Exec(t.Context(), "BEGIN; SELECT events.outbox_take_turns(ARRAY[uuid_hash('"+invoice+"')])")
+		expect.NoError(t, err)
+		r := start(t, db, strings.NewReader(eventLines(1)), append([]string{"publish"}, event...)...)
+		pgtest.Eventually(t, func() error {
+			return db.Pool.QueryRow(t.Context(), "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'").Scan()
+		})
+		_, err = holder.Exec(t.Context(), "SELECT events.publish('invoice', '"+invoice+"', 'Sent'); COMMIT")
+		expect.NoError(t, err)
+		expect.MustEqual(t, "the exit code", r.ends(t), 0, r.stderr.String())
+		kept := query[string](t, db, "SELECT max(id)::text FROM events.outbox WHERE event_type = 'InvoicePaid'")
+		expect.Equal(t, "the printed id", r.stdout.String(), kept+"\n")
 	}
 }
 

@@ -5,8 +5,8 @@
 --
 -- The life of an event:
 --   1. A publisher inserts a row into events.outbox, in its own transaction (04_publishing.sql).
---   2. Triggers send a NOTIFY if a worker is asleep (05_notifications.sql), and give the event a
---      new id at the commit if a later one has overtaken it (04_publishing_order.sql).
+--   2. At the commit, a trigger sends a NOTIFY if a worker is asleep (05_notifications.sql), and
+--      gives the event a new id if a later one has overtaken it (04_publishing_order.sql).
 --   3. A worker hands the event to each of its subscribers (06_subscribers.sql), and sets their
 --      bits in outbox_mark. A failure also adds a row to outbox_owed (07_progress.sql).
 --   4. A worker sets published_at once the event has the bits of all subscribers, and no owed row.
@@ -22,8 +22,8 @@
 --
 -- A SECURITY DEFINER function runs as the schema's owner, so it must never run its caller's code:
 --   1. PUBLIC may not execute it. A trigger fires without that privilege.
---   2. Its search path is pg_catalog, pg_temp. The triggers that every publisher runs qualify each
---      name and operator instead, which is cheaper.
+--   2. Its search path is pg_catalog, pg_temp. The trigger that every publisher runs qualifies
+--      each name and operator instead, which is cheaper.
 --   3. A trigger function checks TG_RELID before it reads a row. The columns of another table can
 --      have types whose casts call any function. Rule 1 does not replace this check, because
 --      PostgreSQL checks EXECUTE only when a trigger is created.

@@ -30,6 +30,7 @@ BEGIN
             ('events.outbox', '{TRUNCATE}', ARRAY['TRUNCATE ON events.outbox_scheduled']),
             ('events.outbox', '{INSERT}', ARRAY[
                 schedulers_functions,
+                'EXECUTE ON FUNCTION events.outbox_take_turns',
                 'SELECT (key), INSERT, UPDATE, DELETE ON events.outbox_scheduled']),
             -- A role that reads subscribers may read their progress.
             ('events.outbox_subscriber', '{SELECT}', ARRAY[
@@ -69,7 +70,8 @@ BEGIN
     IF EXISTS (SELECT FROM pg_catalog.pg_auth_members WHERE roleid = 'pg_write_all_data'::regrole)
     THEN
         EXECUTE format('GRANT %s TO pg_write_all_data', workers_functions);
-        GRANT EXECUTE ON FUNCTION events.outbox_record_endpoint TO pg_write_all_data;
+        GRANT EXECUTE ON FUNCTION events.outbox_record_endpoint, events.outbox_take_turns
+            TO pg_write_all_data;
         -- outbox_move_due runs as the owner, so respect a database that restricts new functions.
         IF has_function_privilege('public', 'events.outbox_close_gate()', 'EXECUTE') THEN
             GRANT EXECUTE ON FUNCTION events.outbox_move_due TO pg_write_all_data;

@@ -45,6 +45,8 @@ func Explain(operation, privileges string, err error) error {
 	switch errtext.SQLState(err) {
 	case errtext.UndefinedTable, errtext.InvalidSchemaName:
 		return fmt.Errorf("%s: the outbox is not in this database (run `outbox migrate up`): %w", operation, err)
+	case errtext.UndefinedFunction:
+		return fmt.Errorf("%s: the outbox's schema may be too old (run `outbox migrate up`): %w", operation, err)
 	case errtext.InsufficientPrivilege:
 		return fmt.Errorf("%s: the role lacks a privilege (it needs %s): %w", operation, privileges, err)
 	}

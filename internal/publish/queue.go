@@ -17,7 +17,7 @@ func Queue(ctx context.Context, batch *pgx.Batch, r Row) {
 
 	payload := r.Payload()
 	// Leaving out RETURNING saves work for both client and server.
-	statement := strings.TrimSuffix(r.insertStatement(payload), "\nRETURNING id")
+	statement := strings.TrimSuffix(r.insertStatement(payload, false), "\nRETURNING id")
 	queued := batch.Queue(statement, r.aggregateType, r.aggregateID, r.eventType, payload, r.occurredAt)
 	queued.Fn = readQueued // QueuedQuery.Exec would not pass errors to its callback
 }

@@ -16,15 +16,26 @@ import (
 
 // Writer sends rows through one transaction, connection or pool.
 type Writer struct {
-	query     Query
-	publisher string
+	query          Query
+	publisher      string
+	selfCommitting bool // each statement commits by itself, so the ids that it returns are final
 }
 
+// SelfCommitting is a transaction that commits after each statement, with immediate constraints.
+type SelfCommitting interface{ CommitsEachStatement() }
+
 // PGXWriter returns a writer for pgx.
-func PGXWriter(db Querier) Writer { return Writer{OnPGX(db), publisherOn(db)} }
+func PGXWriter(db Querier) Writer {
+	_, inTransaction := db.(interface{ Commit(context.Context) error })
+	_, commitsEach := db.(SelfCommitting)
+	return Writer{OnPGX(db), publisherOn(db), !inTransaction || commitsEach}
+}
 
 // SQLWriter returns a writer for database/sql.
-func SQLWriter(db SQLQuerier) Writer { return Writer{OnSQL(db), defaultPublisher} }
+func SQLWriter(db SQLQuerier) Writer {
+	_, inTransaction := db.(interface{ Commit() error })
+	return Writer{OnSQL(db), defaultPublisher, !inTransaction}
+}
 
 // Insert writes one event, and returns its id.
 func (w Writer) Insert(ctx context.Context, r Row) (int64, error) {
@@ -36,7 +47,7 @@ func (w Writer) Insert(ctx context.Context, r Row) (int64, error) {
 
 	var id int64
 	payload := r.Payload()
-	statement := r.insertStatement(payload)
+	statement := r.insertStatement(payload, w.selfCommitting)
 	err := w.query(ctx, statement, r.aggregateType, r.aggregateID, r.eventType, payload, r.occurredAt).Scan(&id)
 	if err != nil {
 		return 0, failPublishSpan(span, Explain("publish", publishPrivileges, err))
@@ -54,14 +65,14 @@ func (w Writer) InsertBatch(ctx context.Context, rows []Row) ([]int64, error) {
 	}
 	ctx, span := startPublishSpan(ctx, rows, true)
 	defer span.End()
-	ids, err := insertBatch(ctx, w.query, rows)
+	ids, err := w.insertBatch(ctx, rows)
 	if err != nil {
 		return nil, failPublishSpan(span, err)
 	}
 	return ids, nil
 }
 
-func insertBatch(ctx context.Context, query Query, rows []Row) ([]int64, error) {
+func (w Writer) insertBatch(ctx context.Context, rows []Row) ([]int64, error) {
 	var aggregateTypes, aggregateIDs, eventTypes, payloads, occurredAts Array
 	for i := range rows {
 		r := &rows[i]
@@ -76,19 +87,18 @@ func insertBatch(ctx context.Context, query Query, rows []Row) ([]int64, error) 
 	aggregateTypesText := aggregateTypes.String()
 	eventTypesText := eventTypes.String()
 	payloadsText := payloads.String()
-	statement := insertBatchSQL
 	args := []any{aggregateTypesText, aggregateIDs.String(), eventTypesText, payloadsText, occurredAts.String()}
-	if slices.ContainsFunc(rows, func(r Row) bool { return r.lockAggregate }) {
+	locking := slices.ContainsFunc(rows, func(r Row) bool { return r.lockAggregate })
+	if locking {
 		var locks Array
 		for i := range rows {
 			locks.Add(new(strconv.FormatBool(rows[i].lockAggregate)))
 		}
-		statement = lockingInsertBatchSQL
 		args = append(args, locks.String())
 	}
-	statement = withUTF8Params(statement, aggregateTypesText, eventTypesText, payloadsText)
+	statement := withUTF8Params(batchStatement(locking, w.selfCommitting), aggregateTypesText, eventTypesText, payloadsText)
 	var idsJSON string
-	err := query(ctx, statement, args...).Scan(&idsJSON)
+	err := w.query(ctx, statement, args...).Scan(&idsJSON)
 	if err != nil {
 		return nil, Explain("publish batch", publishPrivileges, err)
 	}
@@ -107,15 +117,22 @@ func insertBatch(ctx context.Context, query Query, rows []Row) ([]int64, error) 
 func LookupPublicID(ctx context.Context, query Query, id int64) (uuid.UUID, error) {
 	var namespace uuid.UUID
 	var occurredAt time.Time
-	if err := query(ctx, publicIDSQL, id).Scan(&namespace, &occurredAt, new(bool)); err != nil {
+	var mayBeRenumbered bool
+	var renumbering []byte
+	err := query(ctx, publicIDSQL, id).Scan(&namespace, &occurredAt, &mayBeRenumbered, new(bool))
+	if err == nil && mayBeRenumbered {
+		err = query(ctx, renumberingSQL, id).Scan(&renumbering)
+	}
+	if err != nil {
 		return uuid.Nil, Explain(fmt.Sprintf("look up the public id of event %d", id), lookupPrivileges, err)
 	}
-	return event.PublicID(namespace, id, occurredAt), nil
+	return event.PublicID(namespace, event.ParseRenumbering(renumbering).FirstID(id), occurredAt), nil
 }
 
 // These are the privileges that the message of a permission error asks the user to grant.
 const (
 	publishPrivileges = "USAGE ON SCHEMA events, USAGE ON SEQUENCE events.outbox_id_seq (or the id's sequence of another name), and ON events.outbox " +
-		"INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at) and SELECT (id, occurred_at)"
+		"INSERT (aggregate_type, aggregate_id, event_type, payload, occurred_at) and SELECT (id, occurred_at); " +
+		"without a transaction, also EXECUTE ON FUNCTION events.outbox_take_turns"
 	lookupPrivileges = "USAGE ON SCHEMA events, SELECT (id, occurred_at) ON events.outbox and SELECT ON events.outbox_meta"
 )

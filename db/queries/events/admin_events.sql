@@ -493,9 +493,15 @@ LIMIT 20;
 
 -- name: TimesBelow :many
 -- Returns id and occurred_at of the newest events with ids under `below`. Public ids are not
--- stored, so to find one the caller computes each event's public id from these two columns.
+-- stored, so to find one the caller computes each event's public id from these columns. As in
+-- EffectsOf, it reads no more payloads after 500 ms.
 -- Index: outbox_pkey.
-SELECT o.id, o.occurred_at
+SELECT
+    o.id, o.occurred_at,
+    CASE
+        WHEN clock_timestamp() < (SELECT clock_timestamp() + interval '500 ms')
+        THEN o.payload #> '{metadata,renumbered}'
+    END::jsonb AS renumbered
 FROM events.outbox o
 WHERE o.id < sqlc.arg(below)::bigint
 ORDER BY o.id DESC

@@ -102,7 +102,11 @@ func findByPublicID(ctx context.Context, q *eventsdb.Queries, id uuid.UUID, belo
 	}
 	rows, err := q.TimesBelow(ctx, eventsdb.TimesBelowParams{Below: below, Most: limit})
 	for _, r := range rows {
-		if event.PublicID(facts.Namespace, r.ID, r.OccurredAt.Time) == id {
+		firstID := r.ID
+		if r.Renumbered != nil {
+			firstID = event.ParseRenumbering(r.Renumbered).FirstID(r.ID)
+		}
+		if event.PublicID(facts.Namespace, firstID, r.OccurredAt.Time) == id {
 			return r.ID, nil
 		}
 	}

@@ -105,7 +105,8 @@ func show(ctx context.Context, r *states.Roster, id int64, withPayload bool) (*D
 
 	// A payload that is not an envelope has no aggregate key, so the error can be ignored.
 	envelope, _ := event.ParseEnvelope(s.Payload)
-	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, id, s.OccurredAt)}
+	firstID := envelope.Metadata.Renumbered.FirstID(id)
+	d := &Detail{Event: s.Event, PublicID: event.PublicID(facts.Namespace, firstID, s.OccurredAt)}
 	d.AggregateKey = event.OwnKey(s.AggregateType, s.AggregateID, envelope.Metadata.AggregateKey)
 	if err := countLater(ctx, r, d); err != nil {
 		return nil, err

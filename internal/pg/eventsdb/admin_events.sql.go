@@ -921,7 +921,12 @@ func (q *Queries) Surroundings(ctx context.Context, arg SurroundingsParams) (Sur
 }
 
 const TimesBelow = `-- name: TimesBelow :many
-SELECT o.id, o.occurred_at
+SELECT
+    o.id, o.occurred_at,
+    CASE
+        WHEN clock_timestamp() < (SELECT clock_timestamp() + interval '500 ms')
+        THEN o.payload #> '{metadata,renumbered}'
+    END::jsonb AS renumbered
 FROM events.outbox o
 WHERE o.id < $1::bigint
 ORDER BY o.id DESC
@@ -936,10 +941,12 @@ type TimesBelowParams struct {
 type TimesBelowRow struct {
 	ID         int64
 	OccurredAt pgtype.Timestamptz
+	Renumbered []byte
 }
 
 // Returns id and occurred_at of the newest events with ids under `below`. Public ids are not
-// stored, so to find one the caller computes each event's public id from these two columns.
+// stored, so to find one the caller computes each event's public id from these columns. As in
+// EffectsOf, it reads no more payloads after 500 ms.
 // Index: outbox_pkey.
 func (q *Queries) TimesBelow(ctx context.Context, arg TimesBelowParams) ([]TimesBelowRow, error) {
 	rows, err := q.db.Query(ctx, TimesBelow, arg.Below, arg.Most)
@@ -950,7 +957,7 @@ func (q *Queries) TimesBelow(ctx context.Context, arg TimesBelowParams) ([]Times
 	items := []TimesBelowRow{}
 	for rows.Next() {
 		var i TimesBelowRow
-		if err := rows.Scan(&i.ID, &i.OccurredAt); err != nil {
+		if err := rows.Scan(&i.ID, &i.OccurredAt, &i.Renumbered); err != nil {
 			return nil, err
 		}
 		items = append(items, i)

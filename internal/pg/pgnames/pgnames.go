@@ -71,9 +71,9 @@ const (
 	// TurnLock is held by a publisher while it commits. The second key is the hash of an aggregate
 	// (db/schema/04_publishing_order.sql).
 	TurnLock int32 = 0x7475726e // "turn"
-	// CommitsLock is shared by the holders of TurnLock. A publisher with many aggregates takes it
-	// exclusively instead.
-	CommitsLock int32 = 0x636d7473 // "cmts"
+	// RoomLock reserves a share of the lock table for a publisher that takes many turns. The second
+	// key is the share's number.
+	RoomLock int32 = 0x726f6f6d // "room"
 )
 
 // The keys of the single-key advisory locks.

@@ -48,7 +48,7 @@ func compare(expected List, actual []Object, sequence eventsdb.IDSequenceRow) (d
 	slices.SortStableFunc(differences, func(a, b Difference) int {
 		return cmp.Compare(slices.Index(repairOrder, a.Want.Kind), slices.Index(repairOrder, b.Want.Kind))
 	})
-	return allowDisabledNotify(differences)
+	return differences
 }
 
 // compareObject returns how want differs from its counterpart in actual, or nil. modes lists the
@@ -76,6 +76,8 @@ func compareObject(want Object, modes, actual []Object) *Difference {
 			equal = a.Definition == want.Definition
 		case KindAutovacuum, KindStatistics, KindView: // Any definition is accepted.
 			equal = sameName
+		case KindLogging: // Replication tools make all tables logged, which is only slower.
+			equal = a.Definition == "on" || want.Definition == "off"
 		case KindFunction:
 			equal = sameName && (sameDefinition(a, want) || slices.ContainsFunc(modes, func(m Object) bool { return sameDefinition(a, m) }))
 		default:
@@ -139,16 +141,4 @@ func compareSequence(s eventsdb.IDSequenceRow, actual []Object) *Difference {
 		d.State = "owned by " + cmp.Or(s.Owner, "no table") + ", not by events.outbox"
 	}
 	return &d
-}
-
-// allowDisabledNotify removes the difference for a disabled outbox_notify trigger, because an
-// operator may have chosen polling on purpose. If other triggers are disabled too, it assumes an
-// accident, such as an interrupted pg_restore --disable-triggers, and keeps the difference.
-func allowDisabledNotify(differences []Difference) []Difference {
-	isDisabledTrigger := func(d Difference) bool { return d.Want.Kind == KindTrigger && d.State == Disabled }
-	first := slices.IndexFunc(differences, isDisabledTrigger)
-	if first < 0 || differences[first].Want.Name != "outbox_notify" || slices.ContainsFunc(differences[first+1:], isDisabledTrigger) {
-		return differences
-	}
-	return slices.Delete(differences, first, first+1)
 }

@@ -165,7 +165,8 @@ func readReceipt(ctx context.Context, row pgx.Row) (r receipt, err error) {
 	}
 	// There is no namespace if events.outbox_meta was emptied. The event's time still identifies
 	// the event.
-	if namespace != uuid.Nil && event.PublicID(namespace, e.ID, e.OccurredAt) != e.PublicID {
+	firstID := e.Metadata.Renumbered.FirstID(e.ID)
+	if namespace != uuid.Nil && event.PublicID(namespace, firstID, e.OccurredAt) != e.PublicID {
 		return r, errors.New("complete: the transaction is not in the database that the event comes from")
 	}
 

@@ -85,6 +85,8 @@ func isMetadata(name, value []byte) bool {
 		return value[0] == '"'
 	case `"cloudevent"`:
 		return value[0] == '{'
+	case `"renumbered"`:
+		return event.ParseRenumbering(value) != event.Renumbering{}
 	case `"data_base64"`:
 		return string(value) == "true" || string(value) == "false"
 	}

@@ -21,7 +21,8 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-const publish = "SELECT events.publish('order', 1, 'Placed')"
+// publish takes the gate at once, as a transaction does that is committing.
+const publish = "SELECT events.publish('order', 1, 'Placed'); SET CONSTRAINTS ALL IMMEDIATE"
 
 // steppedGate is a running gate that pauses at each step that others can see, until the test
 // expects the next one. The steps are:

@@ -210,7 +210,7 @@ func (r *Row) WithEnvelope(namespace uuid.UUID, envelope event.Envelope) *event.
 	at := r.OccurredAt.Time.UTC()
 	return &event.Event{
 		ID:            r.ID,
-		PublicID:      event.PublicID(namespace, r.ID, at),
+		PublicID:      event.PublicID(namespace, envelope.Metadata.Renumbered.FirstID(r.ID), at),
 		AggregateType: r.Aggregate.Type,
 		AggregateID:   r.Aggregate.ID,
 		Type:          r.EventType,

@@ -27,8 +27,7 @@ func NewCommand(app *cli.App) *cobra.Command {
 		Use:   "publish",
 		Short: "Publish one event, or many from standard input",
 		Long: `Publish one event that flags describe, or many from standard input. It prints the id
-of each event. That id can change at the commit if others publish for the same aggregate at the same
-moment, unless all of them lock it.
+of each event.
 
 Standard input has one JSON object per line, with the fields aggregate_type, aggregate_id, type and
 data. The fields version, correlation_id, causation_id, attributes and lock_aggregate are optional.

@@ -22,7 +22,11 @@ func (a autocommit) QueryRow(ctx context.Context, sql string, args ...any) pgx.R
 		// A signal cancels the statement, which may be waiting for a lock. It does not cancel the
 		// COMMIT, whose outcome would then be unknown.
 		return pgsession.Within(context.WithoutCancel(ctx), a.conn, pgsession.Writing, func(tx pgx.Tx) error {
-			err := tx.QueryRow(ctx, sql, args...).Scan(dest...)
+			// The trigger that could change the ids then runs within the statement, which tells it not to.
+			_, err := tx.Exec(ctx, "SET CONSTRAINTS ALL IMMEDIATE")
+			if err == nil {
+				err = tx.QueryRow(ctx, sql, args...).Scan(dest...)
+			}
 			return cmp.Or(ctx.Err(), err)
 		})
 	})
@@ -30,6 +34,9 @@ func (a autocommit) QueryRow(ctx context.Context, sql string, args ...any) pgx.R
 
 // Conn lets package outbox read the connection's application_name.
 func (a autocommit) Conn() *pgx.Conn { return a.conn }
+
+// CommitsEachStatement makes package outbox return the ids that the events keep.
+func (autocommit) CommitsEachStatement() {}
 
 func (autocommit) Commit(context.Context) error   { return pgx.ErrTxClosed }
 func (autocommit) Rollback(context.Context) error { return pgx.ErrTxClosed }

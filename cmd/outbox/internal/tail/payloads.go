@@ -84,7 +84,7 @@ func eventOf(r eventsdb.ShownEventsRow) *event.Event {
 	at := r.OccurredAt.Time.UTC()
 	return &event.Event{
 		ID:            r.ID,
-		PublicID:      event.PublicID(r.Namespace, r.ID, at),
+		PublicID:      event.PublicID(r.Namespace, envelope.Metadata.Renumbered.FirstID(r.ID), at),
 		AggregateType: r.AggregateType,
 		AggregateID:   r.AggregateID,
 		Type:          r.EventType,

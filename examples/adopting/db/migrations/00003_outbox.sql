@@ -591,24 +591,35 @@ BEGIN
             EXECUTE $outbox_sql$
 SET LOCAL lock_timeout = '1s';
 -- db/schema/04_publishing_order.sql
-CREATE UNLOGGED TABLE events.outbox_committing (
-    first_id   BIGINT,  -- the transaction's first event
-    aggregate  INTEGER  -- the hash of that event's aggregate
+CREATE UNLOGGED TABLE events.outbox_committing ( -- has a row only while a check is postponed
+    id            BIGINT,  -- the transaction's first event, or NULL if it is serializable
+    aggregate_id  UUID,
+    is_last       BOOLEAN  -- false if the row was added before the commit, so others can follow it
 ) WITH (vacuum_truncate = false);
+ALTER TABLE events.outbox_committing REPLICA IDENTITY FULL; -- for a publication, after SET LOGGED
 
-CREATE UNLOGGED TABLE events.outbox_moved (
-    moved_at  TIMESTAMPTZ PRIMARY KEY
-);
+CREATE UNLOGGED TABLE events.outbox_moved (moved_at TIMESTAMPTZ PRIMARY KEY);
 
 CREATE FUNCTION events.outbox_sequence(outbox REGCLASS) RETURNS REGCLASS
-LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-    RETURN pg_get_serial_sequence(outbox::text, 'id');
-END
+LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
+    SELECT s FROM to_regclass(COALESCE(pg_get_serial_sequence(outbox::text, 'id'), (
+        SELECT split_part(pg_get_expr(d.adbin, outbox), '''', 2) FROM pg_attrdef d, pg_attribute a
+        WHERE (d.adrelid, a.attrelid, a.attnum, a.attname) = (outbox, outbox, d.adnum, 'id')))) s
+    WHERE has_sequence_privilege(s, 'USAGE')
 $$;
 
-CREATE FUNCTION events.outbox_own(writer XID) RETURNS BOOLEAN
-LANGUAGE plpgsql AS $$
+CREATE FUNCTION events.outbox_first_deferrable(outbox REGCLASS) RETURNS OID
+LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+    SELECT COALESCE(min(oid) FILTER (WHERE tgdeferrable AND tgfoid::regproc::text
+        NOT LIKE 'events.outbox%'), (max(oid)::bigint + 1)::oid) FROM pg_trigger
+$$;
+
+CREATE FUNCTION events.outbox_trigger_scans() RETURNS TEXT LANGUAGE sql AS $$
+    SELECT pg_catalog.concat(pg_catalog.pg_stat_get_xact_numscans(2701),
+    pg_catalog.current_setting('transaction_isolation'), pg_catalog.pg_stat_get_xact_numscans(2702))
+$$;
+
+CREATE FUNCTION events.outbox_own(writer XID) RETURNS BOOLEAN LANGUAGE plpgsql AS $$
 DECLARE
     own CONSTANT BIGINT := pg_current_xact_id()::text;
     ahead CONSTANT INTEGER := (writer::text::bigint - own)::bit(32)::integer;
@@ -617,185 +628,177 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION events.outbox_take_turn() RETURNS VOID
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '500ms' AS $$
+CREATE FUNCTION events.outbox_take_turns(hashes INTEGER[]) RETURNS BOOLEAN
+LANGUAGE plpgsql SET lock_timeout = '500ms' AS $$
 DECLARE
-    noted CONSTANT TEXT := current_setting('outbox.aggregates');
+    needed INTEGER;
+    hash INTEGER;
+    ignored TEXT; -- an assignment costs a fraction of a PERFORM
 BEGIN
-    IF noted LIKE '{%' THEN
-        PERFORM pg_advisory_xact_lock_shared(x'636d7473'::int, 0); -- "cmts"
-        PERFORM pg_advisory_xact_lock(x'7475726e'::int, hash) -- "turn"
-        FROM unnest(noted::integer[]) hash ORDER BY hash;
-    ELSE
-        PERFORM pg_advisory_xact_lock(x'636d7473'::int, 0);
+    IF cardinality(hashes) > 32 THEN
+        needed := (SELECT count(DISTINCT h) - 1 FROM unnest(hashes) h)
+            / (current_setting('max_locks_per_transaction')::integer / 2);
+        FOR share IN REVERSE GREATEST(current_setting('max_connections')::integer, 32)..1 LOOP
+            EXIT WHEN needed NOT BETWEEN 1 AND share;
+            CONTINUE WHEN needed < share AND NOT pg_try_advisory_xact_lock(x'726f6f6d'::int, share);
+            ignored := pg_advisory_xact_lock(x'726f6f6d'::int, share); -- "room"
+            needed := needed - 1;
+        END LOOP;
+        IF needed > 0 AND current_setting('outbox.event_ids', true) LIKE '%,%' THEN -- shared
+            RAISE 'the handlers have published for too many aggregates to share a transaction';
+        END IF;
     END IF;
-EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-    RETURN;
+    FOREACH hash IN ARRAY CASE WHEN needed > 0 THEN '{}' ELSE hashes END LOOP
+        ignored := pg_advisory_xact_lock(x'7475726e'::int, hash); -- "turn"
+    END LOOP;
+    RETURN true;
+EXCEPTION WHEN lock_not_available OR deadlock_detected OR out_of_memory OR insufficient_privilege
+    THEN RETURN SQLSTATE <> '42501';
 END
 $$;
 
-CREATE FUNCTION events.outbox_renumber(first_id BIGINT) RETURNS VOID
+CREATE FUNCTION events.outbox_check_order(first_id BIGINT, drawn BIGINT) RETURNS VOID
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    noted CONSTANT TEXT := current_setting('outbox.aggregates');
-    hashes CONSTANT INTEGER[] := CASE WHEN noted LIKE '{%' THEN noted END;
-    last_id CONSTANT BIGINT := pg_sequence_last_value(events.outbox_sequence('events.outbox'));
-    top CONSTANT XID := pg_current_xact_id()::xid;
-    overtaken BIGINT[];
-    old_id BIGINT;
-    used BOOLEAN;
+    hashes INTEGER[];
+    last_id BIGINT;
 BEGIN
-    -- A higher level cannot see the other events, and a read could make the transaction fail.
-    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+    IF first_id IS NULL THEN
+        hashes := ARRAY(SELECT h::int
+            FROM string_to_table(trim(current_setting('outbox.hashes', true)), ' ') h ORDER BY 1);
+        PERFORM events.outbox_take_turns(hashes), set_config('outbox.hashes', '', true);
         RETURN;
     END IF;
-    -- Most transactions end here, at a third of the cost of the next query.
-    PERFORM FROM events.outbox o
-    WHERE o.id BETWEEN first_id AND last_id AND o.xmin <> top
-      AND (uuid_hash(o.aggregate_id) = ANY (hashes)) IS NOT FALSE
-    ORDER BY o.id LIMIT 1;
-    IF NOT FOUND THEN
-        RETURN;
+    hashes := ARRAY(SELECT uuid_hash(o.aggregate_id) FROM events.outbox o
+        WHERE o.id BETWEEN first_id AND drawn AND o.published_at IS NULL
+          AND (o.xmin = pg_current_xact_id()::xid OR events.outbox_own(o.xmin)) ORDER BY 1);
+    last_id := CASE WHEN events.outbox_take_turns(hashes)
+        THEN pg_sequence_last_value(events.outbox_sequence('events.outbox')) END;
+    IF last_id >= first_id + cardinality(hashes) THEN -- others have drawn ids too
+        PERFORM events.outbox_new_id(overtaken.id) FROM (
+            SELECT unnest(array_agg(e.id) FILTER (WHERE e.own)) AS id
+            FROM (SELECT o.*, COALESCE(o.published_at, o.next_retry_at) IS NULL -- is not restored
+                  AND (o.xmin = pg_current_xact_id()::xid OR events.outbox_own(o.xmin)) AS own
+                  FROM events.outbox o WHERE o.id BETWEEN first_id AND last_id
+                  AND (uuid_hash(o.aggregate_id) IN (SELECT unnest(hashes))) IS TRUE OFFSET 0) e
+            WHERE e.own OR NOT EXISTS (
+                SELECT FROM events.outbox_moved m WHERE m.moved_at = e.occurred_at OFFSET 0)
+            GROUP BY e.aggregate_id, e.aggregate_type
+            HAVING min(e.id) FILTER (WHERE e.own) < max(e.id) FILTER (WHERE NOT e.own) ORDER BY 1
+        ) overtaken WHERE NOT current_setting('transaction_read_only')::boolean;
     END IF;
-    FOR overtaken IN
-        SELECT array_agg(e.id) FILTER (WHERE e.own)
-        FROM (
-            SELECT o.id, o.aggregate_type, o.aggregate_id, o.occurred_at,
-                   o.xmin = top OR events.outbox_own(o.xmin) AS own
-            FROM events.outbox o
-            WHERE o.id BETWEEN first_id AND last_id
-              AND (uuid_hash(o.aggregate_id) = ANY (hashes)) IS NOT FALSE
-            ORDER BY o.id OFFSET 0) e
-        WHERE e.own OR NOT EXISTS (
-            SELECT FROM events.outbox_moved m WHERE m.moved_at = e.occurred_at OFFSET 0)
-        GROUP BY e.aggregate_id, e.aggregate_type
-        HAVING min(e.id) FILTER (WHERE e.own) < max(e.id) FILTER (WHERE NOT e.own)
-    LOOP
-        FOR old_id, used IN
-            SELECT o.id, o.xmax <> '0' -- a foreign key locks the row that it refers to
-                OR strpos(current_setting('outbox.used_ids', true) || ',', ',' || o.id || ',') > 0
-            FROM events.outbox o WHERE o.id = ANY (overtaken) ORDER BY o.id
-        LOOP
-            IF used THEN
-                RAISE serialization_failure USING MESSAGE = format(
-                    'event %s needs a new id, because a later event of its aggregate has committed '
-                        || 'first, but the transaction has used its id: retry the transaction, '
-                        || 'or lock the aggregate before you publish', old_id);
-            END IF;
-            UPDATE events.outbox o SET id = DEFAULT WHERE o.id = old_id;
-        END LOOP;
-    END LOOP;
 END
 $$;
 
-CREATE FUNCTION events.outbox_note_publish() RETURNS TRIGGER
+CREATE FUNCTION events.outbox_followed(event_id BIGINT, about UUID) RETURNS BOOLEAN
+LANGUAGE plpgsql SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
+BEGIN
+    RETURN (SELECT o.id FROM events.outbox o WHERE o.id OPERATOR(pg_catalog.>) event_id
+            AND pg_catalog.uuid_eq(o.aggregate_id, about) ORDER BY o.id LIMIT 1) IS NOT NULL;
+END
+$$;
+
+CREATE FUNCTION events.outbox_must_postpone(about UUID, at_commit BOOLEAN, state TEXT)
+RETURNS BOOLEAN LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    IF current_setting('transaction_read_only')::boolean OR state = statement_timestamp()::text THEN
+        RETURN NULL;
+    ELSIF current_setting('transaction_isolation') = 'serializable' THEN
+        state := COALESCE(NULLIF(current_setting('outbox.hashes', true), ''), ' ');
+        PERFORM set_config('outbox.hashes', state || uuid_hash(about) || ' ', true)
+        WHERE strpos(state, ' ' || uuid_hash(about) || ' ') = 0 AND length(state) < 40000;
+        INSERT INTO events.outbox_committing (is_last) SELECT true WHERE state = ' ';
+        RETURN NULL;
+    ELSIF NOT at_commit THEN
+        RETURN true;
+    END IF;
+    PERFORM FROM pg_trigger
+    WHERE oid >= events.outbox_first_deferrable('events.outbox') AND tgdeferrable LIMIT 1;
+    RETURN 'defers' = set_config('outbox.order', CASE WHEN FOUND THEN 'defers'
+        WHEN current_setting('track_counts')::bool THEN events.outbox_trigger_scans() END, false);
+END
+$$;
+
+CREATE FUNCTION events.outbox_resume(id BIGINT, about UUID, last BOOL, place TID)
+RETURNS BOOLEAN LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    IF pg_catalog.current_setting('transaction_read_only')::boolean THEN -- after a late SET
+        RETURN false;
+    END IF;
+    DELETE FROM events.outbox_committing c WHERE c.ctid OPERATOR(pg_catalog.=) place;
+    IF pg_catalog.pg_trigger_depth() OPERATOR(pg_catalog.>) 1 THEN -- constraints are immediate
+        SET CONSTRAINTS events.outbox_resume DEFERRED;
+        last := true;
+    ELSIF last THEN -- another trigger may still publish
+        RETURN pg_catalog.set_config('outbox.order', 'defers', true) IS NOT NULL;
+    END IF;
+    INSERT INTO events.outbox_committing (id, aggregate_id, is_last) VALUES (id, about, NOT last);
+    RETURN false;
+END
+$$;
+
+CREATE FUNCTION events.outbox_notify() RETURNS TRIGGER
 LANGUAGE plpgsql SECURITY DEFINER AS $$
 DECLARE
-    noted pg_catalog.text := pg_catalog.current_setting('outbox.aggregates', true);
-    hashes INTEGER[];
+    state pg_catalog.text := pg_catalog.current_setting('outbox.order', true);
+    at_commit BOOLEAN;
+    postpones BOOLEAN;
+    drawn BIGINT;
 BEGIN
-    IF noted OPERATOR(pg_catalog.=) 'many'
-       OR TG_RELID OPERATOR(pg_catalog.<>) 'events.outbox'::pg_catalog.regclass
-    THEN
-        RETURN NEW;
-    END IF;
-    IF noted OPERATOR(pg_catalog.<>) '' THEN
-        hashes := pg_catalog.array_remove(noted::integer[], pg_catalog.uuid_hash(NEW.aggregate_id));
-        noted := pg_catalog.set_config('outbox.aggregates', CASE
-            WHEN pg_catalog.cardinality(hashes) OPERATOR(pg_catalog.=) 32 THEN 'many'
-            ELSE pg_catalog.array_append(hashes, pg_catalog.uuid_hash(NEW.aggregate_id))
-                ::pg_catalog.text END, true);
-        RETURN NEW;
+    IF TG_RELID OPERATOR(pg_catalog.=) 'events.outbox'::pg_catalog.regclass THEN
+        IF state OPERATOR(pg_catalog.=) 'handled' THEN
+            RETURN NULL;
+        ELSIF events.outbox_must_notify() THEN
+            PERFORM pg_catalog.pg_notify('events_outbox_wake', '');
+        END IF;
+        at_commit := (pg_catalog.current_query() -- a prepared statement commits without a query
+            OPERATOR(pg_catalog.=) ANY ('{commit, COMMIT, commit;, COMMIT;}')) IS NOT FALSE;
+        IF (at_commit AND pg_catalog.texteq(state, events.outbox_trigger_scans())) IS NOT TRUE THEN
+            postpones := pg_catalog.texteq('defers/read committed/off', pg_catalog.concat_ws('/',
+                state, pg_catalog.current_setting('transaction_isolation'),
+                pg_catalog.current_setting('transaction_read_only'))) -- saves the call below
+                OR events.outbox_must_postpone(NEW.aggregate_id, at_commit, state);
+            IF postpones THEN
+                state := pg_catalog.set_config('outbox.order', 'handled', true);
+                INSERT INTO events.outbox_committing (id, aggregate_id, is_last)
+                VALUES (NEW.id, NEW.aggregate_id, true);
+            END IF;
+            IF postpones IS NOT FALSE THEN
+                RETURN NULL;
+            END IF;
+        END IF;
+    ELSIF TG_RELID OPERATOR(pg_catalog.<>) 'events.outbox_committing'::pg_catalog.regclass THEN
+        RETURN NULL;
+    ELSIF NOT events.outbox_resume(NEW.id, NEW.aggregate_id, NEW.is_last, NEW.ctid) THEN
+        RETURN NULL;
     END IF;
     BEGIN
-        IF (NEW.published_at IS NULL AND NEW.next_retry_at IS NULL AND NEW.id OPERATOR(pg_catalog.=)
-            pg_catalog.currval(events.outbox_sequence('events.outbox'))) IS NOT TRUE
-        THEN
-            RETURN NEW;
-        END IF;
+        drawn := pg_catalog.currval(events.outbox_sequence('events.outbox'));
     EXCEPTION WHEN object_not_in_prerequisite_state THEN -- this session has drawn no id
-        RETURN NEW;
+        RETURN NULL;
     END;
-    noted := pg_catalog.set_config('outbox.aggregates',
-        ARRAY[pg_catalog.uuid_hash(NEW.aggregate_id)]::pg_catalog.text, true);
-    INSERT INTO events.outbox_committing VALUES (NEW.id, pg_catalog.uuid_hash(NEW.aggregate_id));
-    RETURN NEW;
-END
-$$;
-REVOKE ALL ON FUNCTION events.outbox_note_publish() FROM PUBLIC;
-
-CREATE FUNCTION events.outbox_queue_last() RETURNS TRIGGER
-LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off AS $$
-BEGIN
-    IF TG_RELID OPERATOR(pg_catalog.=) 'events.outbox_committing'::pg_catalog.regclass
-       AND NOT pg_catalog.current_setting('transaction_read_only')::boolean -- after a late SET
-    THEN
-        DELETE FROM events.outbox_committing c WHERE c.ctid OPERATOR(pg_catalog.=) NEW.ctid;
+    -- Usually the transaction has one event, its turn is free, and nobody has overtaken it.
+    IF NEW.id OPERATOR(pg_catalog.=) drawn AND pg_catalog.pg_try_advisory_xact_lock(
+        x'7475726e'::int, pg_catalog.uuid_hash(NEW.aggregate_id)) THEN
+        IF drawn OPERATOR(pg_catalog.=)
+            pg_catalog.pg_sequence_last_value(events.outbox_sequence('events.outbox')) THEN
+            RETURN NULL;
+        ELSIF NOT events.outbox_followed(drawn, NEW.aggregate_id) THEN
+            RETURN NULL;
+        END IF;
     END IF;
+    state := pg_catalog.set_config('outbox.order',
+        CASE WHEN at_commit THEN 'handled' ELSE 'defers' END, true);
+    state := events.outbox_check_order(NEW.id, drawn);
     RETURN NULL;
 END
 $$;
-REVOKE ALL ON FUNCTION events.outbox_queue_last() FROM PUBLIC;
+REVOKE ALL ON FUNCTION events.outbox_notify() FROM PUBLIC;
 
-CREATE FUNCTION events.outbox_keep_order() RETURNS TRIGGER
-LANGUAGE plpgsql SECURITY DEFINER AS $$
-DECLARE
-    ignored pg_catalog.text; -- an assignment costs a fraction of a PERFORM
-BEGIN
-    IF TG_RELID OPERATOR(pg_catalog.<>) 'events.outbox_committing'::pg_catalog.regclass THEN
-        RETURN NULL;
-    END IF;
-    -- After SET CONSTRAINTS ALL IMMEDIATE, the call comes at once, from within outbox_queue_last.
-    IF pg_catalog.pg_trigger_depth() OPERATOR(pg_catalog.>) 1 THEN
-        SET CONSTRAINTS events.outbox_queue_last, events.outbox_keep_order DEFERRED;
-        INSERT INTO events.outbox_committing VALUES (OLD.*);
-        RETURN NULL;
-    END IF;
-    -- Usually the transaction has one aggregate, its turn is free, and nobody has drawn a later id.
-    IF NOT (pg_catalog.current_setting('outbox.aggregates')
-                OPERATOR(pg_catalog.=) ARRAY[OLD.aggregate]::pg_catalog.text
-            AND pg_catalog.pg_try_advisory_xact_lock_shared(x'636d7473'::int, 0)
-            AND pg_catalog.pg_try_advisory_xact_lock(x'7475726e'::int, OLD.aggregate))
-    THEN
-        ignored := events.outbox_take_turn();
-    END IF;
-    IF OLD.first_id OPERATOR(pg_catalog.<)
-        pg_catalog.pg_sequence_last_value(events.outbox_sequence('events.outbox'))
-    THEN
-        ignored := events.outbox_renumber(OLD.first_id);
-    END IF;
-    ignored := pg_catalog.set_config('outbox.aggregates', '', true); -- a trigger may publish again
-    RETURN NULL;
-END
-$$;
-REVOKE ALL ON FUNCTION events.outbox_keep_order() FROM PUBLIC;
-
-DO $$
-BEGIN
-    PERFORM pg_catalog.pg_advisory_xact_lock_shared(x'636d7473'::int, 1),
-        pg_catalog.pg_try_advisory_xact_lock_shared(x'636d7473'::int, 1),
-        pg_catalog.pg_try_advisory_xact_lock(x'636d7473'::int, 1),
-        pg_catalog.pg_advisory_xact_lock(x'636d7473'::int, 1);
-END
-$$;
-
-CREATE CONSTRAINT TRIGGER outbox_queue_last
-AFTER INSERT ON events.outbox_committing
-DEFERRABLE INITIALLY DEFERRED
-FOR EACH ROW
-EXECUTE FUNCTION events.outbox_queue_last();
-
-CREATE CONSTRAINT TRIGGER outbox_keep_order
-AFTER DELETE ON events.outbox_committing
-DEFERRABLE INITIALLY DEFERRED
-FOR EACH ROW
-EXECUTE FUNCTION events.outbox_keep_order();
-
-CREATE TRIGGER outbox_note_publish
-BEFORE INSERT ON events.outbox
-FOR EACH ROW
-EXECUTE FUNCTION events.outbox_note_publish();
+CREATE CONSTRAINT TRIGGER outbox_resume AFTER INSERT ON events.outbox_committing
+DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION events.outbox_notify();
 COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 5';
 $outbox_sql$;
             RETURN;
@@ -820,29 +823,87 @@ BEGIN
         BEGIN
             EXECUTE $outbox_sql$
 SET LOCAL lock_timeout = '1s';
--- db/schema/05_notifications.sql
-CREATE FUNCTION events.outbox_notify() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER AS $$
+-- db/schema/04_publishing_public_id.sql
+CREATE FUNCTION events.outbox_new_id(old_id BIGINT) RETURNS VOID
+LANGUAGE plpgsql AS $$
+DECLARE
+    metadata JSONB;
+    used BOOLEAN;
+    new_id BIGINT;
+    noted_id JSONB;
 BEGIN
-    IF pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL
-       AND NOT pg_catalog.pg_try_advisory_xact_lock_shared(1734440037, TG_RELID::integer)
+    SELECT CASE WHEN (o.payload -> 'version')::text ~ '^[1-9][0-9]{0,17}$'
+                     AND o.payload -> 'data' IS NOT NULL AND jsonb_typeof(m) = 'object' THEN m END,
+           o.xmax <> '0' AND EXISTS ( -- a foreign key locks the row that it refers to
+               SELECT FROM pg_constraint k
+               WHERE k.confrelid = o.tableoid AND k.confupdtype <> 'c'
+                 AND k.connamespace <> 'events'::regnamespace)
+    INTO metadata, used
+    FROM events.outbox o, COALESCE(NULLIF(o.payload -> 'metadata', 'null'), '{}') m
+    WHERE o.id = old_id;
+    IF used OR metadata IS NULL
+       AND strpos(current_setting('outbox.used_ids', true) || ',', ',' || old_id || ',') > 0
     THEN
-        PERFORM pg_catalog.pg_notify('events_outbox_wake', '');
+        RAISE serialization_failure USING MESSAGE = format(
+            'event %s needs a new id, because a later event of its aggregate has committed '
+                || 'first, but the transaction has used its id: retry the transaction, '
+                || 'or lock the aggregate before you publish', old_id);
     END IF;
-    RETURN NULL;
+    UPDATE events.outbox o SET id = DEFAULT, payload = COALESCE(jsonb_set(o.payload, '{metadata}',
+        metadata || jsonb_build_object('renumbered', jsonb_build_object(
+            'from', CASE WHEN metadata #> '{renumbered,to}' = to_jsonb(old_id)
+                         THEN metadata #> '{renumbered,from}' ELSE to_jsonb(old_id) END,
+            'to', currval(events.outbox_sequence('events.outbox'))))), o.payload)
+    WHERE o.id = old_id
+    RETURNING o.id, o.payload #> '{metadata,renumbered,to}' INTO new_id, noted_id;
+    -- Columns are computed in their order, and an adopted table can have the id after the payload.
+    IF metadata IS NOT NULL AND noted_id <> to_jsonb(new_id) THEN
+        UPDATE events.outbox o
+        SET payload = jsonb_set(o.payload, '{metadata,renumbered,to}', to_jsonb(new_id))
+        WHERE o.id = new_id;
+    END IF;
 END
 $$;
-REVOKE ALL ON FUNCTION events.outbox_notify() FROM PUBLIC;
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 6';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
 
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 6' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
+-- db/schema/05_notifications.sql
 CREATE FUNCTION events.outbox_notify_mode() RETURNS TEXT
 LANGUAGE sql STABLE PARALLEL SAFE
 AS $$SELECT 'gated'$$;
 
+CREATE FUNCTION events.outbox_must_notify() RETURNS BOOLEAN
+LANGUAGE sql AS $$
+    SELECT CASE WHEN pg_catalog.texteq(events.outbox_notify_mode(), 'gated')
+        THEN NOT pg_catalog.pg_try_advisory_xact_lock_shared(
+            1734440037, 'events.outbox'::pg_catalog.regclass::pg_catalog.int4)
+        ELSE pg_catalog.texteq(events.outbox_notify_mode(), 'always') END
+$$;
+
 CREATE FUNCTION events.outbox_set_notify(mode TEXT) RETURNS VOID
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '3s' AS $set$
 DECLARE
-    written CONSTANT TEXT := 'pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL';
-    condition TEXT; -- on which an inserting statement notifies
     needed TEXT;
     creator OID := (SELECT p.proowner FROM pg_proc p
                     WHERE p.oid = 'events.outbox_notify()'::regprocedure);
@@ -850,13 +911,10 @@ BEGIN
     CASE mode
     WHEN 'gated' THEN
         needed := 'pg_catalog.pg_try_advisory_xact_lock_shared(integer, integer)';
-        condition := written ||
-            ' AND NOT pg_catalog.pg_try_advisory_xact_lock_shared(1734440037, TG_RELID::integer)';
     WHEN 'always' THEN
         needed := 'pg_catalog.pg_notify(text, text)';
-        condition := written;
     WHEN 'off' THEN
-        condition := 'false';
+        NULL;
     ELSE
         RAISE EXCEPTION 'unknown mode %: want gated, always or off', quote_nullable(mode)
             USING ERRCODE = 'invalid_parameter_value';
@@ -868,15 +926,6 @@ BEGIN
                   HINT = format('GRANT EXECUTE ON FUNCTION %s TO %s', needed, creator::regrole);
     END IF;
 
-    EXECUTE format('CREATE OR REPLACE FUNCTION events.outbox_notify() RETURNS trigger
-        LANGUAGE plpgsql SECURITY DEFINER AS %L', format('
-BEGIN
-    IF %s THEN
-        PERFORM pg_catalog.pg_notify(%L, %L);
-    END IF;
-    RETURN NULL;
-END
-', condition, 'events_outbox_wake', ''));
     EXECUTE format('CREATE OR REPLACE FUNCTION events.outbox_notify_mode() RETURNS TEXT
         LANGUAGE sql STABLE PARALLEL SAFE AS %L', format('SELECT %L', mode));
 
@@ -892,11 +941,14 @@ $set$;
 
 DO $$
 BEGIN
-    PERFORM events.outbox_set_notify(events.outbox_notify_mode());
+    PERFORM events.outbox_set_notify(events.outbox_notify_mode()),
+        pg_catalog.pg_try_advisory_xact_lock(x'726f6f6d'::int, 0),
+        pg_catalog.pg_advisory_xact_lock(x'726f6f6d'::int, 0);
 
-    CREATE TRIGGER outbox_notify
+    CREATE CONSTRAINT TRIGGER outbox_notify
     AFTER INSERT ON events.outbox
-    FOR EACH STATEMENT
+    DEFERRABLE INITIALLY DEFERRED
+    FOR EACH ROW
     EXECUTE FUNCTION events.outbox_notify();
 END
 $$;
@@ -931,7 +983,7 @@ CREATE TRIGGER outbox_announce_reset
 AFTER INSERT OR UPDATE OF namespace OR DELETE OR TRUNCATE ON events.outbox_meta
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_announce_retry();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 6';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 7';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -948,7 +1000,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 6' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 7' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1017,7 +1069,7 @@ CREATE TABLE events.outbox_subscriber (
     -- version can be reverted.
     links           JSONB NOT NULL DEFAULT '[]'
 );
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 7';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 8';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1034,7 +1086,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 7' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 8' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1437,7 +1489,7 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_complete(BIGINT, TEXT) FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 8';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 9';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1454,7 +1506,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 8' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 9' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1616,7 +1668,7 @@ CREATE TRIGGER outbox_hand_over_columns
 BEFORE INSERT OR UPDATE OF since OR DELETE ON events.outbox_subscriber
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_hand_over_columns();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 9';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 10';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1633,7 +1685,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 9' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 10' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1671,7 +1723,7 @@ CREATE TABLE events.outbox_hold (
     running     BIGINT[] NOT NULL DEFAULT '{}',   -- the events that they have in flight
     PRIMARY KEY (id, subscriber)
 );
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 10';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 11';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1688,7 +1740,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 10' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 11' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -1846,7 +1898,7 @@ BEGIN
     advanced := FOUND AND remaining <> stored.checkpoint;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 11';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 12';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -1863,7 +1915,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 11' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 12' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2051,7 +2103,7 @@ AFTER INSERT OR UPDATE OF name, types, missing_since, registration OR DELETE
 ON events.outbox_subscriber
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_end_registration();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 12';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 13';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2068,7 +2120,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 12' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 13' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2225,7 +2277,7 @@ AFTER INSERT ON events.outbox_deleted
 DEFERRABLE INITIALLY DEFERRED
 FOR EACH ROW
 EXECUTE FUNCTION events.outbox_clear_marks();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 13';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 14';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2242,7 +2294,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 13' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 14' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2286,7 +2338,7 @@ WHEN (NEW.event_type <> OLD.event_type
       AND (NEW.aggregate_type <> OLD.aggregate_type OR NEW.aggregate_id <> OLD.aggregate_id))
 EXECUTE FUNCTION events.outbox_refuse_key();
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 14';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 15';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2423,7 +2475,7 @@ $$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 14' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 15' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2510,40 +2562,6 @@ BEGIN
 END
 $$;
 REVOKE ALL ON FUNCTION events.outbox_move_due() FROM PUBLIC;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 15';
-$outbox_sql$;
-            RETURN;
-        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-            IF try = 10 THEN
-                RAISE;
-            END IF;
-        END;
-        PERFORM pg_catalog.pg_sleep(2);
-    END LOOP;
-END
-$outbox_step$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-DO $outbox_step$
-BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 15' THEN
-        RETURN;
-    END IF;
-    FOR try IN 1..10 LOOP
-        BEGIN
-            EXECUTE $outbox_sql$
-SET LOCAL lock_timeout = '1s';
--- db/schema/12_inbox.sql
-CREATE TABLE events.outbox_received (
-    source       TEXT NOT NULL,
-    id           TEXT NOT NULL,
-    received_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
-    PRIMARY KEY (source, id)
-);
-
-CREATE INDEX outbox_received_at_idx
-ON events.outbox_received (received_at);
 COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 16';
 $outbox_sql$;
             RETURN;
@@ -2562,6 +2580,40 @@ $outbox_step$;
 DO $outbox_step$
 BEGIN
     IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 16' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
+-- db/schema/12_inbox.sql
+CREATE TABLE events.outbox_received (
+    source       TEXT NOT NULL,
+    id           TEXT NOT NULL,
+    received_at  TIMESTAMPTZ NOT NULL DEFAULT NOW(),
+    PRIMARY KEY (source, id)
+);
+
+CREATE INDEX outbox_received_at_idx
+ON events.outbox_received (received_at);
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 17';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 17' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2672,7 +2724,7 @@ AS $$
     WHERE (SELECT max(s.since) < 'infinity' FROM events.outbox_subscriber s) IS NOT TRUE
 $$;
 
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 17';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 18';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2701,7 +2753,7 @@ FROM events.outbox_failed();
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 17' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 18' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -2888,7 +2940,7 @@ CREATE TRIGGER outbox_restart_subscriptions
 AFTER TRUNCATE ON events.outbox_attempt
 FOR EACH STATEMENT
 EXECUTE FUNCTION events.outbox_track_subscriptions();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 18';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 19';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -2905,7 +2957,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 18' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 19' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3046,7 +3098,7 @@ WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> '
            @> '{id, event, kept_at, kept_by}');
 
 SELECT events.outbox_drop_statistics('events.outbox');
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 19';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 20';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3063,7 +3115,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 19' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 20' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3094,7 +3146,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 20';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 21';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3111,7 +3163,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 20' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 21' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3146,6 +3198,7 @@ BEGIN
             ('events.outbox', '{TRUNCATE}', ARRAY['TRUNCATE ON events.outbox_scheduled']),
             ('events.outbox', '{INSERT}', ARRAY[
                 schedulers_functions,
+                'EXECUTE ON FUNCTION events.outbox_take_turns',
                 'SELECT (key), INSERT, UPDATE, DELETE ON events.outbox_scheduled']),
             -- A role that reads subscribers may read their progress.
             ('events.outbox_subscriber', '{SELECT}', ARRAY[
@@ -3185,7 +3238,8 @@ BEGIN
     IF EXISTS (SELECT FROM pg_catalog.pg_auth_members WHERE roleid = 'pg_write_all_data'::regrole)
     THEN
         EXECUTE format('GRANT %s TO pg_write_all_data', workers_functions);
-        GRANT EXECUTE ON FUNCTION events.outbox_record_endpoint TO pg_write_all_data;
+        GRANT EXECUTE ON FUNCTION events.outbox_record_endpoint, events.outbox_take_turns
+            TO pg_write_all_data;
         -- outbox_move_due runs as the owner, so respect a database that restricts new functions.
         IF has_function_privilege('public', 'events.outbox_close_gate()', 'EXECUTE') THEN
             GRANT EXECUTE ON FUNCTION events.outbox_move_due TO pg_write_all_data;
@@ -3193,7 +3247,7 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 21';
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 22';
 $outbox_sql$;
             RETURN;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -3210,7 +3264,7 @@ $outbox_step$;
 -- +goose StatementBegin
 DO $outbox_step$
 BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 21' THEN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 22' THEN
         RETURN;
     END IF;
     FOR try IN 1..10 LOOP
@@ -3256,7 +3310,8 @@ DECLARE
         events.outbox_subscription,
         events.outbox_failures,
         events.outbox_stopped, events.outbox_hold,
-        events.outbox_committing, events.outbox_moved, events.outbox_endpoint
+        events.outbox_committing, events.outbox_moved, events.outbox_endpoint,
+        events.outbox_committing
     }'::text[]) name WHERE pg_catalog.to_regclass(name) IS NOT NULL);
     names TEXT;
 BEGIN
@@ -3485,6 +3540,7 @@ DROP FUNCTION IF EXISTS events.outbox_advance(subscriber_name text, from_id bigi
 DROP FUNCTION IF EXISTS events.outbox_backlog(event_id bigint, event_type text, published_at timestamp with time zone);
 DROP FUNCTION IF EXISTS events.outbox_bit(subscriber_name text, event_id bigint);
 DROP FUNCTION IF EXISTS events.outbox_blockers(subscriber_name text, named boolean, of_type text, of_id uuid, last_id bigint);
+DROP FUNCTION IF EXISTS events.outbox_check_order(first_id bigint, drawn bigint);
 DROP FUNCTION IF EXISTS events.outbox_checkpoint(subscriber_name text);
 DROP FUNCTION IF EXISTS events.outbox_close_gate();
 DROP FUNCTION IF EXISTS events.outbox_complete(event_id bigint, subscriber_name text, OUT namespace uuid, OUT first boolean);
@@ -3492,21 +3548,27 @@ DROP FUNCTION IF EXISTS events.outbox_drop_statistics(of_table regclass);
 DROP FUNCTION IF EXISTS events.outbox_envelope(about uuid, key text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb);
 DROP FUNCTION IF EXISTS events.outbox_failed();
 DROP FUNCTION IF EXISTS events.outbox_fence(subscriber_name text, token bigint);
+DROP FUNCTION IF EXISTS events.outbox_first_deferrable(outbox regclass);
+DROP FUNCTION IF EXISTS events.outbox_followed(event_id bigint, about uuid);
 DROP FUNCTION IF EXISTS events.outbox_mirror(ids bigint[]);
 DROP FUNCTION IF EXISTS events.outbox_move_due(OUT moved integer, OUT refused integer, OUT more boolean, OUT next_at timestamp with time zone);
+DROP FUNCTION IF EXISTS events.outbox_must_notify();
+DROP FUNCTION IF EXISTS events.outbox_must_postpone(about uuid, at_commit boolean, state text);
+DROP FUNCTION IF EXISTS events.outbox_new_id(old_id bigint);
 DROP FUNCTION IF EXISTS events.outbox_notify_mode();
 DROP FUNCTION IF EXISTS events.outbox_own(writer xid);
 DROP FUNCTION IF EXISTS events.outbox_ranges(ids int8multirange);
 DROP FUNCTION IF EXISTS events.outbox_record_endpoint();
 DROP FUNCTION IF EXISTS events.outbox_record_subscription(subscriber_name text);
-DROP FUNCTION IF EXISTS events.outbox_renumber(first_id bigint);
+DROP FUNCTION IF EXISTS events.outbox_resume(id bigint, about uuid, last boolean, place tid);
 DROP FUNCTION IF EXISTS events.outbox_scan(subscriber_name text, ids int8multirange, only_unpublished boolean, most integer, OUT unmarked bigint[], OUT reached bigint);
 DROP FUNCTION IF EXISTS events.outbox_schema_version();
 DROP FUNCTION IF EXISTS events.outbox_sequence(outbox regclass);
 DROP FUNCTION IF EXISTS events.outbox_set_notify(mode text);
 DROP FUNCTION IF EXISTS events.outbox_settle(first_ids bigint[], last_ids bigint[], identities bytea, server timestamp with time zone, mark_subscribers text[], mark_blocks bigint[], mark_bits text[], owed_ids bigint[], subscribers text[], old_counts integer[], new_counts integer[], delays_us bigint[], errors text[]);
 DROP FUNCTION IF EXISTS events.outbox_stop(subscriber_name text, event_id bigint);
-DROP FUNCTION IF EXISTS events.outbox_take_turn();
+DROP FUNCTION IF EXISTS events.outbox_take_turns(hashes integer[]);
+DROP FUNCTION IF EXISTS events.outbox_trigger_scans();
 DROP FUNCTION IF EXISTS events.outbox_unmarked(subscriber_name text, from_id bigint, to_id bigint, most integer);
 DROP FUNCTION IF EXISTS events.publish(aggregate_type anycompatible, aggregate_id anyelement, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb, lock_aggregate boolean);
 DROP FUNCTION IF EXISTS events.publish(aggregate_type anycompatible, aggregate_id text, event_type text, data jsonb, version integer, correlation_id text, causation_id text, traceparent text, attributes jsonb, lock_aggregate boolean);
@@ -3543,7 +3605,6 @@ DROP TRIGGER IF EXISTS outbox_keep_owed ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_keep_pending ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_keep_published ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_keep_retry_count ON events.outbox;
-DROP TRIGGER IF EXISTS outbox_note_publish ON events.outbox;
 DROP TRIGGER IF EXISTS outbox_notify ON events.outbox;
 DROP TABLE events.outbox_attempt;
 DROP TABLE events.outbox_owed;
@@ -3565,13 +3626,10 @@ DROP FUNCTION IF EXISTS events.outbox_follow_failure();
 DROP FUNCTION IF EXISTS events.outbox_follow_subscriber();
 DROP FUNCTION IF EXISTS events.outbox_hand_over_columns();
 DROP FUNCTION IF EXISTS events.outbox_keep_dropped();
-DROP FUNCTION IF EXISTS events.outbox_keep_order();
 DROP FUNCTION IF EXISTS events.outbox_keep_owed();
 DROP FUNCTION IF EXISTS events.outbox_keep_published();
 DROP FUNCTION IF EXISTS events.outbox_keep_retry_count();
-DROP FUNCTION IF EXISTS events.outbox_note_publish();
 DROP FUNCTION IF EXISTS events.outbox_notify();
-DROP FUNCTION IF EXISTS events.outbox_queue_last();
 DROP FUNCTION IF EXISTS events.outbox_refuse_key();
 DROP FUNCTION IF EXISTS events.outbox_track_subscriptions();
 $outbox_sql$;
