@@ -65,6 +65,18 @@ func TestCallThatCommitsReturnsTheFinalID(t *testing.T) {
 	}
 }
 
+func TestCallThatCommitsNeedsNoAdvisoryLocks(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	role, restricted := db.AsRole(t)
+	db.Exec(t, "GRANT USAGE ON SCHEMA events TO "+role+"; GRANT USAGE ON events.outbox_id_seq TO "+role+
+		"; GRANT INSERT, SELECT (id) ON events.outbox TO "+role+
+		"; REVOKE ALL ON FUNCTION pg_advisory_xact_lock(int, int), pg_try_advisory_xact_lock(int, int) FROM PUBLIC")
+	id, err := outbox.PublishWithoutTransaction(t.Context(), restricted.Pool, changed.Message(1, 1))
+	expect.NoError(t, err)
+	expect.List(t, "the ids", columnOf(t, db, "id", 1), []int{int(id)})
+}
+
 // The caller has begun a transaction on the connection, so the call does not commit by itself.
 func TestCallWithinATransactionKeepsTheOrder(t *testing.T) {
 	t.Parallel()
