@@ -164,7 +164,8 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 // LookupPublicID returns the public id of an event: the id that its receivers see. It also works in
 // the transaction that published the event. Call it there, because the event can take a new id at
 // the commit, while its public id stays: see [Publish]. For an unknown id,
-// errors.Is(err, pgx.ErrNoRows) is true.
+// errors.Is(err, pgx.ErrNoRows) is true. The call reads events.outbox, so in a SERIALIZABLE
+// transaction it can conflict with other publishers.
 //
 // The database role needs SELECT on events.outbox_meta, which [Publish] does not require. For an id
 // that no publish has returned, it also needs SELECT on the column payload, which notes the first id.

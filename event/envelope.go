@@ -41,7 +41,7 @@ type Metadata struct {
 	// AggregateKey is the key that the aggregate's id was derived from, as the publisher stored it.
 	// Prefer [Event.AggregateKey], which verifies the key against the id.
 	AggregateKey string `json:"aggregate_key,omitempty"`
-	// Renumbered has the event's first id, if it took a new one at its commit.
+	// Renumbered has the id that the public id is derived from, if that is not the event's own.
 	Renumbered Renumbering `json:"renumbered,omitzero"`
 }
 

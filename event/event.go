@@ -40,8 +40,8 @@ type Event struct {
 
 // PublicID returns the public id of an event: the UUIDv5 of "id:µs" in the outbox's namespace,
 // where µs is occurred_at in microseconds since 1970. The id alone is not enough: every database
-// has a row 1, and a promoted standby can reuse ids. If the event took a new id at its commit, pass
-// its first one: see [Renumbering.FirstID].
+// has a row 1, and a promoted standby can reuse ids. For an event that took a new id at its commit,
+// pass the result of [Renumbering.FirstID].
 //
 // The namespace is a random UUID that is generated with the schema (events.outbox_meta.namespace).
 func PublicID(namespace uuid.UUID, id int64, occurredAt time.Time) uuid.UUID {

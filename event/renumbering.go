@@ -3,7 +3,8 @@ package event
 import "encoding/json"
 
 // Renumbering notes that an event took a new id at its commit, because a later event of its
-// aggregate had committed first. It is zero for an event that has kept its id.
+// aggregate had committed first. It is zero if the event has kept its id, and can be zero if nobody
+// had looked up its public id.
 type Renumbering struct {
 	// From is the id that the publish returned.
 	From int64 `json:"from"`

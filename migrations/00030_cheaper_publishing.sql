@@ -19,7 +19,7 @@ DO $$ BEGIN END $$;
 DO $$
 DECLARE
     callers_timeout CONSTANT TEXT := current_setting('lock_timeout');
-    last_try BOOLEAN;
+    holders TEXT[];
     enabled "char";
     publisher TEXT;
 BEGIN
@@ -247,12 +247,15 @@ $body$;
 CREATE OR REPLACE FUNCTION events.outbox_new_id(old_id BIGINT) RETURNS VOID
 LANGUAGE plpgsql AS $body$
 DECLARE
+    listed CONSTANT BOOLEAN :=
+        strpos(current_setting('outbox.used_ids', true) || ',', ',' || old_id || ',') > 0;
     metadata JSONB;
     used BOOLEAN;
     new_id BIGINT;
     noted_id JSONB;
 BEGIN
-    SELECT CASE WHEN (o.payload -> 'version')::text ~ '^[1-9][0-9]{0,17}$'
+    SELECT CASE WHEN (listed OR pg_stat_get_xact_numscans(to_regclass('events.outbox_meta')) > 0)
+                     AND (o.payload -> 'version')::text ~ '^[1-9][0-9]{0,17}$'
                      AND o.payload -> 'data' IS NOT NULL AND jsonb_typeof(m) = 'object' THEN m END,
            o.xmax <> '0' AND EXISTS ( -- a foreign key locks the row that it refers to
                SELECT FROM pg_constraint k
@@ -261,9 +264,7 @@ BEGIN
     INTO metadata, used
     FROM events.outbox o, COALESCE(NULLIF(o.payload -> 'metadata', 'null'), '{}') m
     WHERE o.id = old_id;
-    IF used OR metadata IS NULL
-       AND strpos(current_setting('outbox.used_ids', true) || ',', ',' || old_id || ',') > 0
-    THEN
+    IF used OR listed AND metadata IS NULL THEN
         RAISE serialization_failure USING MESSAGE = format(
             'event %s needs a new id, because a later event of its aggregate has committed '
                 || 'first, but the transaction has used its id: retry the transaction, '
@@ -346,23 +347,33 @@ REVOKE ALL ON FUNCTION events.outbox_notify() FROM PUBLIC;
         EXECUTE 'GRANT EXECUTE ON FUNCTION events.outbox_take_turns TO ' || publisher;
     END LOOP;
 
-    -- Other sessions lock these tables in any order, so each try gets all locks or releases them.
-    -- A try ends before PostgreSQL looks for a deadlock, which it does after a second.
+    -- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
+    SET LOCAL lock_timeout = '2s';
+    LOCK TABLE events.outbox IN SHARE UPDATE EXCLUSIVE MODE;
+    -- Other sessions lock these tables and their own rows in any order, so each try gets all locks
+    -- or releases them. It ends before PostgreSQL looks for a deadlock, which is after a second.
     FOR try IN 1..30 LOOP
+        holders := ARRAY(SELECT l.virtualtransaction FROM pg_catalog.pg_locks l
+                         WHERE l.relation = 'events.outbox'::regclass);
         BEGIN
-            last_try := true; -- a long transaction must not make publishers wait many times
             SET LOCAL lock_timeout = '800ms';
             LOCK TABLE events.outbox IN ACCESS EXCLUSIVE MODE;
-            last_try := try = 30;
+            holders := '{}';
             SET LOCAL lock_timeout = '40ms';
             LOCK TABLE events.outbox_owed, events.outbox_delivery, events.outbox_committing
                 IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
-            IF last_try THEN
+            -- A long transaction must not make publishers wait many times.
+            PERFORM pg_sleep(0.2);
+            IF try = 30 OR EXISTS (
+                SELECT FROM pg_catalog.pg_locks l, pg_catalog.pg_database d
+                WHERE d.oid = l.database AND d.datname = current_database()
+                  AND l.virtualtransaction = ANY (holders)
+                  AND l.pid IS DISTINCT FROM pg_backend_pid())
+            THEN
                 RAISE;
             END IF;
-            PERFORM pg_sleep(0.1);
         END;
     END LOOP;
 
@@ -377,6 +388,17 @@ REVOKE ALL ON FUNCTION events.outbox_notify() FROM PUBLIC;
     -- need not name the table, so a later migration can drop it.
     ALTER TABLE events.outbox_delivery DROP CONSTRAINT IF EXISTS outbox_delivery_outbox_id_fkey;
     TRUNCATE events.outbox_delivery;
+
+    -- If this transaction has published, as an earlier data migration can, its pending check would
+    -- keep the table outbox_committing from being dropped.
+    IF EXISTS (SELECT FROM pg_catalog.pg_trigger t
+               WHERE t.tgrelid = 'events.outbox_committing'::regclass
+                 AND t.tgname = 'outbox_queue_last')
+    THEN
+        CREATE OR REPLACE FUNCTION events.outbox_queue_last() RETURNS TRIGGER
+        LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+        SET CONSTRAINTS events.outbox_queue_last IMMEDIATE;
+    END IF;
 
     -- One trigger wakes the workers and keeps the order. If it was disabled, the mode says so now.
     SELECT t.tgenabled INTO enabled FROM pg_catalog.pg_trigger t
@@ -420,7 +442,7 @@ WHERE published_at IS NULL AND next_retry_at < 'infinity';
 DO $$
 DECLARE
     callers_timeout CONSTANT TEXT := current_setting('lock_timeout');
-    last_try BOOLEAN;
+    holders TEXT[];
     enabled "char";
 BEGIN
     CREATE OR REPLACE FUNCTION events.outbox_blockers(
@@ -695,23 +717,33 @@ $set$;
 REVOKE ALL ON FUNCTION events.outbox_note_publish, events.outbox_queue_last,
     events.outbox_keep_order FROM PUBLIC;
 
-    -- Other sessions lock these tables in any order, so each try gets all locks or releases them.
-    -- A try ends before PostgreSQL looks for a deadlock, which it does after a second.
+    -- Only vacuum conflicts with this lock, and autovacuum gives way after a second.
+    SET LOCAL lock_timeout = '2s';
+    LOCK TABLE events.outbox IN SHARE UPDATE EXCLUSIVE MODE;
+    -- Other sessions lock these tables and their own rows in any order, so each try gets all locks
+    -- or releases them. It ends before PostgreSQL looks for a deadlock, which is after a second.
     FOR try IN 1..30 LOOP
+        holders := ARRAY(SELECT l.virtualtransaction FROM pg_catalog.pg_locks l
+                         WHERE l.relation = 'events.outbox'::regclass);
         BEGIN
-            last_try := true; -- a long transaction must not make publishers wait many times
             SET LOCAL lock_timeout = '800ms';
             LOCK TABLE events.outbox IN ACCESS EXCLUSIVE MODE;
-            last_try := try = 30;
+            holders := '{}';
             SET LOCAL lock_timeout = '40ms';
             LOCK TABLE events.outbox_owed, events.outbox_delivery IN SHARE ROW EXCLUSIVE MODE;
             LOCK TABLE events.outbox_committing IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
-            IF last_try THEN
+            -- A long transaction must not make publishers wait many times.
+            PERFORM pg_sleep(0.2);
+            IF try = 30 OR EXISTS (
+                SELECT FROM pg_catalog.pg_locks l, pg_catalog.pg_database d
+                WHERE d.oid = l.database AND d.datname = current_database()
+                  AND l.virtualtransaction = ANY (holders)
+                  AND l.pid IS DISTINCT FROM pg_backend_pid())
+            THEN
                 RAISE;
             END IF;
-            PERFORM pg_sleep(0.1);
         END;
     END LOOP;
 

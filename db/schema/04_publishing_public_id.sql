@@ -1,19 +1,24 @@
 -- THE PUBLIC ID OF AN OVERTAKEN EVENT
 
--- Gives an event of this transaction the next id. A public id is derived from the first id, so the
--- envelope notes that one. It notes the new one too, so that a copy of the payload means nothing.
+-- Gives an event of this transaction the next id. If its public id may have been looked up, its
+-- envelope notes the first id, from which that is derived. It notes the new one too, so that a copy
+-- of the payload means nothing. LookupPublicID lists the id in outbox.used_ids, but a rollback to a
+-- savepoint undoes that. So any recent read of the namespace counts too.
 --
 -- The commit fails if the first id cannot be given up: a foreign key refers to it and does not
--- follow it, or LookupPublicID has listed it in outbox.used_ids and there is no envelope.
+-- follow it, or it is listed and there is no envelope.
 CREATE FUNCTION events.outbox_new_id(old_id BIGINT) RETURNS VOID
 LANGUAGE plpgsql AS $$
 DECLARE
+    listed CONSTANT BOOLEAN :=
+        strpos(current_setting('outbox.used_ids', true) || ',', ',' || old_id || ',') > 0;
     metadata JSONB;
     used BOOLEAN;
     new_id BIGINT;
     noted_id JSONB;
 BEGIN
-    SELECT CASE WHEN (o.payload -> 'version')::text ~ '^[1-9][0-9]{0,17}$'
+    SELECT CASE WHEN (listed OR pg_stat_get_xact_numscans(to_regclass('events.outbox_meta')) > 0)
+                     AND (o.payload -> 'version')::text ~ '^[1-9][0-9]{0,17}$'
                      AND o.payload -> 'data' IS NOT NULL AND jsonb_typeof(m) = 'object' THEN m END,
            o.xmax <> '0' AND EXISTS ( -- a foreign key locks the row that it refers to
                SELECT FROM pg_constraint k
@@ -22,9 +27,7 @@ BEGIN
     INTO metadata, used
     FROM events.outbox o, COALESCE(NULLIF(o.payload -> 'metadata', 'null'), '{}') m
     WHERE o.id = old_id;
-    IF used OR metadata IS NULL
-       AND strpos(current_setting('outbox.used_ids', true) || ',', ',' || old_id || ',') > 0
-    THEN
+    IF used OR listed AND metadata IS NULL THEN
         RAISE serialization_failure USING MESSAGE = format(
             'event %s needs a new id, because a later event of its aggregate has committed '
                 || 'first, but the transaction has used its id: retry the transaction, '

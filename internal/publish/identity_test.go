@@ -116,6 +116,7 @@ func TestOvertakenEventKeepsItsPublicID(t *testing.T) {
 	}
 	for name, change := range map[string]string{
 		"the usual table": "",
+		"no statistics":   "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET track_counts = off', current_database()); END $$",
 		"the id as the last column": `ALTER TABLE events.outbox DROP id CASCADE;
 			ALTER TABLE events.outbox ADD id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY`,
 	} {
@@ -144,6 +145,17 @@ func TestOvertakenEventKeepsItsPublicID(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Workers of any release then derive the same public id.
+func TestOvertakenEventThatNobodyLookedUpKeepsItsPayload(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	slow := open(t, db, publishSQL(1, 2))
+	db.Exec(t, publishSQL(1, 1))
+	expect.NoError(t, slow.Commit(t.Context()))
+	wantOrder(t, db, 1, 1, 2)
+	expect.List(t, "which events have a note", columnOf(t, db, "payload -> 'metadata' ? 'renumbered'", 1), []int{0, 0})
 }
 
 // Such a payload is the user's data, and has no place for the first id.

@@ -18,6 +18,7 @@ BEGIN
     SELECT string_agg(indexrelid::regclass::text, ', '), string_agg(pg_get_indexdef(indexrelid), '; ') INTO indexes, definitions
     FROM pg_catalog.pg_index WHERE indrelid = 'events.outbox'::regclass AND NOT indisprimary;
     EXECUTE 'DROP INDEX ' || indexes;
+    ALTER TABLE events.outbox DISABLE TRIGGER outbox_notify; -- Its deferred calls would forbid that.
 
     -- The dead letters from the time when the unnamed group had one subscriber.
     INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, occurred_at, retry_count, last_error, next_retry_at)
@@ -36,6 +37,7 @@ BEGIN
     WHERE (hashint8(n) & 1023) >= 307;
 
     EXECUTE definitions;
+    ALTER TABLE events.outbox ENABLE TRIGGER outbox_notify;
     PERFORM setval(pg_get_serial_sequence('events.outbox', 'id'), max(id)) FROM events.outbox;
 
     INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
