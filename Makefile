@@ -39,7 +39,7 @@ CONCURRENT = . ./dispatch/... ./listener ./poller/... ./sink ./inbox ./metrics .
 .PHONY: $(shell sed -n 's/^\([a-z/]*\):.*/\1/p' $(MAKEFILE_LIST))
 
 help:
-	@awk -F ':.*## ' '/^## / {print gap substr($$0, 4); gap = "\n"} /^[a-z\/]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^## / {print gap substr($$0, 4); gap = "\n"} /^[a-z\/]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' Makefile
 
 ## Daily work (.ci/run checks each change, and .ci/full has the slow suites)
 

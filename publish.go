@@ -56,8 +56,8 @@ type SQLTx interface {
 // For that, an event takes a new id at the commit if another transaction has meanwhile committed a
 // later event of its aggregate. The returned id then belongs to no event, but the public id that
 // [LookupPublicID] returns in tx stays. If a foreign key refers to the id and does not cascade, the
-// commit fails instead, with SQLSTATE 40001, and you can retry the transaction. The id never changes
-// if all publishers of the aggregate lock its row before they publish, or set
+// commit fails instead, with SQLSTATE 40001, and you can retry the transaction. The id never
+// changes if all publishers of the aggregate lock its row before they publish, or set
 // [Message.LockAggregate]. Do one of these if you keep the id.
 //
 // An invalid message returns an [InvalidMessageError] before anything is sent. Any other error may
@@ -168,7 +168,8 @@ func Queue(ctx context.Context, batch *pgx.Batch, m Message) error {
 // transaction it can conflict with other publishers.
 //
 // The database role needs SELECT on events.outbox_meta, which [Publish] does not require. For an id
-// that no publish has returned, it also needs SELECT on the column payload, which notes the first id.
+// that no publish has returned, it also needs SELECT on the column payload, which notes the first
+// id.
 func LookupPublicID(ctx context.Context, db Querier, id int64) (uuid.UUID, error) {
 	if pgusable.IsNil(db) {
 		db = pgsession.NilPool

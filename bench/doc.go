@@ -152,8 +152,8 @@
 //
 // # Instructions
 //
-// The instructions that the server runs for a publishing transaction, counted by valgrind. The floor
-// is the same transaction on a basic outbox table. README.md has the cases.
+// The instructions that the server runs for a publishing transaction, counted by valgrind. The
+// floor is the same transaction on a basic outbox table. README.md has the cases.
 //
 // # Idle
 //

@@ -108,8 +108,8 @@ func TestConversions(t *testing.T) {
 	}
 }
 
-// A worker that records its types has converted the deliveries that concern it. A missing subscriber
-// of the unnamed group would keep a named group from setting published_at.
+// A worker that records its types has converted the deliveries that concern it. A missing
+// subscriber of the unnamed group would keep a named group from setting published_at.
 func TestDeliveriesStayBesideLaterWorkers(t *testing.T) {
 	t.Parallel()
 	for _, group := range []string{"", "shop"} {

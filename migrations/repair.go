@@ -186,8 +186,9 @@ func (r *repairer) repair(ctx context.Context, d schema.Difference) error {
 	case schema.KindAutovacuum:
 		return r.run(ctx, alter+"SET ("+want.Definition+")")
 	case schema.KindFunction:
-		// PostgreSQL lets PUBLIC execute every new function, so a SECURITY DEFINER function must lose
-		// that privilege in the same transaction. Its body can name a function that is still missing.
+		// PostgreSQL lets PUBLIC execute every new function, so a SECURITY DEFINER function must
+		// lose that privilege in the same transaction. Its body can name a function that is still
+		// missing.
 		return r.restrictAfter(ctx, "SET LOCAL check_function_bodies = off; "+want.Definition, want.Name)
 	case schema.KindExecute:
 		// Restoring a dump without its privileges lets PUBLIC execute every function.

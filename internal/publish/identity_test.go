@@ -19,7 +19,8 @@ import (
 func TestCallThatCommitsReturnsTheFinalID(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
-	// The trigger holds up event 1 after it has drawn its id. The other commit stops waiting at once.
+	// The trigger holds up event 1 after it has drawn its id. The other commit stops waiting at
+	// once.
 	db.Exec(t, `ALTER FUNCTION events.outbox_take_turns SET lock_timeout = 1;
 		CREATE FUNCTION hold_up() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NEW; END';
 		CREATE TRIGGER hold_up BEFORE INSERT ON events.outbox FOR EACH ROW WHEN (NEW.payload -> 'data' = '1') EXECUTE FUNCTION hold_up()`)

@@ -22,7 +22,7 @@ func (a autocommit) QueryRow(ctx context.Context, sql string, args ...any) pgx.R
 		// A signal cancels the statement, which may be waiting for a lock. It does not cancel the
 		// COMMIT, whose outcome would then be unknown.
 		return pgsession.Within(context.WithoutCancel(ctx), a.conn, pgsession.Writing, func(tx pgx.Tx) error {
-			// The trigger that could change the ids then runs within the statement, which tells it not to.
+			// The order's trigger keeps the ids only if it runs within their statement.
 			_, err := tx.Exec(ctx, "SET CONSTRAINTS ALL IMMEDIATE")
 			if err == nil {
 				err = tx.QueryRow(ctx, sql, args...).Scan(dest...)
