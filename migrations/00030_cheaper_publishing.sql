@@ -134,7 +134,8 @@ BEGIN
                 SELECT FROM events.outbox_moved m WHERE m.moved_at = e.occurred_at OFFSET 0)
             GROUP BY e.aggregate_id, e.aggregate_type
             HAVING min(e.id) FILTER (WHERE e.own) < max(e.id) FILTER (WHERE NOT e.own) ORDER BY 1
-        ) overtaken WHERE NOT current_setting('transaction_read_only')::boolean;
+        ) overtaken WHERE NOT current_setting('transaction_read_only')::boolean AND NOT EXISTS (
+            SELECT FROM events.outbox d WHERE d.id = drawn AND NOT events.outbox_own(d.xmin));
     END IF;
 END
 $body$;

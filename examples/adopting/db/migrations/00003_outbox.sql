@@ -686,7 +686,8 @@ BEGIN
                 SELECT FROM events.outbox_moved m WHERE m.moved_at = e.occurred_at OFFSET 0)
             GROUP BY e.aggregate_id, e.aggregate_type
             HAVING min(e.id) FILTER (WHERE e.own) < max(e.id) FILTER (WHERE NOT e.own) ORDER BY 1
-        ) overtaken WHERE NOT current_setting('transaction_read_only')::boolean;
+        ) overtaken WHERE NOT current_setting('transaction_read_only')::boolean AND NOT EXISTS (
+            SELECT FROM events.outbox d WHERE d.id = drawn AND NOT events.outbox_own(d.xmin));
     END IF;
 END
 $$;
@@ -700,8 +701,7 @@ END
 $$;
 
 CREATE FUNCTION events.outbox_must_postpone(about UUID, at_commit BOOLEAN, state TEXT)
-RETURNS BOOLEAN LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+RETURNS BOOL LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 BEGIN
     IF current_setting('transaction_read_only')::boolean OR state = statement_timestamp()::text THEN
         RETURN NULL;
@@ -739,8 +739,7 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION events.outbox_notify() RETURNS TRIGGER
-LANGUAGE plpgsql SECURITY DEFINER AS $$
+CREATE FUNCTION events.outbox_notify() RETURNS TRIGGER LANGUAGE plpgsql SECURITY DEFINER AS $$
 DECLARE
     state pg_catalog.text := pg_catalog.current_setting('outbox.order', true);
     at_commit BOOLEAN;
