@@ -58,17 +58,23 @@ BEGIN
 
     -- The order of commits. db/schema explains these functions.
 CREATE OR REPLACE FUNCTION events.outbox_sequence(outbox REGCLASS) RETURNS REGCLASS
-LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $body$
-    SELECT s FROM to_regclass(COALESCE(pg_get_serial_sequence(outbox::text, 'id'), (
-        SELECT split_part(pg_get_expr(d.adbin, outbox), '''', 2) FROM pg_attrdef d, pg_attribute a
-        WHERE (d.adrelid, a.attrelid, a.attnum, a.attname) = (outbox, outbox, d.adnum, 'id')))) s
-    WHERE has_sequence_privilege(s, 'USAGE')
+LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+    used REGCLASS := pg_get_serial_sequence(outbox::text, 'id');
+BEGIN
+    IF used IS NULL THEN -- a copied table does not own its sequence
+        SELECT to_regclass(split_part(pg_get_expr(d.adbin, outbox), '''', 2)) INTO used
+        FROM pg_attrdef d JOIN pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum
+        WHERE d.adrelid = outbox AND a.attname = 'id';
+    END IF;
+    RETURN CASE WHEN has_sequence_privilege(used, 'USAGE') THEN used END;
+END
 $body$;
 
 CREATE OR REPLACE FUNCTION events.outbox_first_deferrable(outbox REGCLASS) RETURNS OID
 LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $body$
-    SELECT COALESCE(min(oid) FILTER (WHERE tgdeferrable AND tgfoid::regproc::text
-        NOT LIKE 'events.outbox%'), (max(oid)::bigint + 1)::oid) FROM pg_trigger
+    SELECT COALESCE(min(oid), (SELECT max(oid)::bigint + 1 FROM pg_trigger)::oid) FROM pg_trigger
+    WHERE tgdeferrable AND tgfoid::regproc::text NOT LIKE 'events.outbox%'
 $body$;
 
 CREATE OR REPLACE FUNCTION events.outbox_trigger_scans() RETURNS TEXT LANGUAGE sql AS $body$

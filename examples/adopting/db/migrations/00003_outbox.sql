@@ -590,6 +590,85 @@ BEGIN
         BEGIN
             EXECUTE $outbox_sql$
 SET LOCAL lock_timeout = '1s';
+-- db/schema/04_publishing_new_id.sql
+CREATE FUNCTION events.outbox_sequence(outbox REGCLASS) RETURNS REGCLASS
+LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    used REGCLASS := pg_get_serial_sequence(outbox::text, 'id');
+BEGIN
+    IF used IS NULL THEN -- a copied table does not own its sequence
+        SELECT to_regclass(split_part(pg_get_expr(d.adbin, outbox), '''', 2)) INTO used
+        FROM pg_attrdef d JOIN pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum
+        WHERE d.adrelid = outbox AND a.attname = 'id';
+    END IF;
+    RETURN CASE WHEN has_sequence_privilege(used, 'USAGE') THEN used END;
+END
+$$;
+
+CREATE FUNCTION events.outbox_new_id(old_id BIGINT) RETURNS VOID LANGUAGE plpgsql AS $$
+DECLARE
+    listed CONSTANT BOOLEAN :=
+        strpos(current_setting('outbox.used_ids', true) || ',', ',' || old_id || ',') > 0;
+    metadata JSONB;
+    used BOOLEAN;
+    new_id BIGINT;
+    noted_id JSONB;
+BEGIN
+    SELECT CASE WHEN (listed OR pg_stat_get_xact_numscans(to_regclass('events.outbox_meta')) > 0)
+                     AND (o.payload -> 'version')::text ~ '^[1-9][0-9]{0,17}$'
+                     AND o.payload -> 'data' IS NOT NULL AND jsonb_typeof(m) = 'object' THEN m END,
+           o.xmax <> '0' AND EXISTS ( -- a foreign key locks the row that it refers to
+               SELECT FROM pg_constraint k
+               WHERE k.confrelid = o.tableoid AND k.confupdtype <> 'c'
+                 AND k.connamespace <> 'events'::regnamespace)
+    INTO metadata, used
+    FROM events.outbox o, COALESCE(NULLIF(o.payload -> 'metadata', 'null'), '{}') m
+    WHERE o.id = old_id;
+    IF used OR listed AND metadata IS NULL THEN
+        RAISE serialization_failure USING MESSAGE = format(
+            'event %s needs a new id, because a later event of its aggregate has committed '
+                || 'first, but the transaction has used its id: retry the transaction, '
+                || 'or lock the aggregate before you publish', old_id);
+    END IF;
+    UPDATE events.outbox o SET id = DEFAULT, payload = COALESCE(jsonb_set(o.payload, '{metadata}',
+        metadata || jsonb_build_object('renumbered', jsonb_build_object(
+            'from', CASE WHEN metadata #> '{renumbered,to}' = to_jsonb(old_id)
+                         THEN metadata #> '{renumbered,from}' ELSE to_jsonb(old_id) END,
+            'to', currval(events.outbox_sequence('events.outbox'))))), o.payload)
+    WHERE o.id = old_id
+    RETURNING o.id, o.payload #> '{metadata,renumbered,to}' INTO new_id, noted_id;
+    -- Columns are computed in their order, and an adopted table can have the id after the payload.
+    IF metadata IS NOT NULL AND noted_id <> to_jsonb(new_id) THEN
+        UPDATE events.outbox o
+        SET payload = jsonb_set(o.payload, '{metadata,renumbered,to}', to_jsonb(new_id))
+        WHERE o.id = new_id;
+    END IF;
+END
+$$;
+COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 5';
+$outbox_sql$;
+            RETURN;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            IF try = 10 THEN
+                RAISE;
+            END IF;
+        END;
+        PERFORM pg_catalog.pg_sleep(2);
+    END LOOP;
+END
+$outbox_step$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $outbox_step$
+BEGIN
+    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 5' THEN
+        RETURN;
+    END IF;
+    FOR try IN 1..10 LOOP
+        BEGIN
+            EXECUTE $outbox_sql$
+SET LOCAL lock_timeout = '1s';
 -- db/schema/04_publishing_order.sql
 CREATE UNLOGGED TABLE events.outbox_committing ( -- has a row only while a check is postponed
     id            BIGINT,  -- the transaction's first event, or NULL if it is serializable
@@ -600,18 +679,10 @@ ALTER TABLE events.outbox_committing REPLICA IDENTITY FULL; -- for a publication
 
 CREATE UNLOGGED TABLE events.outbox_moved (moved_at TIMESTAMPTZ PRIMARY KEY);
 
-CREATE FUNCTION events.outbox_sequence(outbox REGCLASS) RETURNS REGCLASS
-LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
-    SELECT s FROM to_regclass(COALESCE(pg_get_serial_sequence(outbox::text, 'id'), (
-        SELECT split_part(pg_get_expr(d.adbin, outbox), '''', 2) FROM pg_attrdef d, pg_attribute a
-        WHERE (d.adrelid, a.attrelid, a.attnum, a.attname) = (outbox, outbox, d.adnum, 'id')))) s
-    WHERE has_sequence_privilege(s, 'USAGE')
-$$;
-
 CREATE FUNCTION events.outbox_first_deferrable(outbox REGCLASS) RETURNS OID
 LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-    SELECT COALESCE(min(oid) FILTER (WHERE tgdeferrable AND tgfoid::regproc::text
-        NOT LIKE 'events.outbox%'), (max(oid)::bigint + 1)::oid) FROM pg_trigger
+    SELECT COALESCE(min(oid), (SELECT max(oid)::bigint + 1 FROM pg_trigger)::oid) FROM pg_trigger
+    WHERE tgdeferrable AND tgfoid::regproc::text NOT LIKE 'events.outbox%'
 $$;
 
 CREATE FUNCTION events.outbox_trigger_scans() RETURNS TEXT LANGUAGE sql AS $$
@@ -798,72 +869,6 @@ REVOKE ALL ON FUNCTION events.outbox_notify() FROM PUBLIC;
 
 CREATE CONSTRAINT TRIGGER outbox_resume AFTER INSERT ON events.outbox_committing
 DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION events.outbox_notify();
-COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 5';
-$outbox_sql$;
-            RETURN;
-        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-            IF try = 10 THEN
-                RAISE;
-            END IF;
-        END;
-        PERFORM pg_catalog.pg_sleep(2);
-    END LOOP;
-END
-$outbox_step$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-DO $outbox_step$
-BEGIN
-    IF obj_description(to_regclass('events.outbox_meta'), 'pg_class') IS DISTINCT FROM 'installing version 30, part 5' THEN
-        RETURN;
-    END IF;
-    FOR try IN 1..10 LOOP
-        BEGIN
-            EXECUTE $outbox_sql$
-SET LOCAL lock_timeout = '1s';
--- db/schema/04_publishing_public_id.sql
-CREATE FUNCTION events.outbox_new_id(old_id BIGINT) RETURNS VOID
-LANGUAGE plpgsql AS $$
-DECLARE
-    listed CONSTANT BOOLEAN :=
-        strpos(current_setting('outbox.used_ids', true) || ',', ',' || old_id || ',') > 0;
-    metadata JSONB;
-    used BOOLEAN;
-    new_id BIGINT;
-    noted_id JSONB;
-BEGIN
-    SELECT CASE WHEN (listed OR pg_stat_get_xact_numscans(to_regclass('events.outbox_meta')) > 0)
-                     AND (o.payload -> 'version')::text ~ '^[1-9][0-9]{0,17}$'
-                     AND o.payload -> 'data' IS NOT NULL AND jsonb_typeof(m) = 'object' THEN m END,
-           o.xmax <> '0' AND EXISTS ( -- a foreign key locks the row that it refers to
-               SELECT FROM pg_constraint k
-               WHERE k.confrelid = o.tableoid AND k.confupdtype <> 'c'
-                 AND k.connamespace <> 'events'::regnamespace)
-    INTO metadata, used
-    FROM events.outbox o, COALESCE(NULLIF(o.payload -> 'metadata', 'null'), '{}') m
-    WHERE o.id = old_id;
-    IF used OR listed AND metadata IS NULL THEN
-        RAISE serialization_failure USING MESSAGE = format(
-            'event %s needs a new id, because a later event of its aggregate has committed '
-                || 'first, but the transaction has used its id: retry the transaction, '
-                || 'or lock the aggregate before you publish', old_id);
-    END IF;
-    UPDATE events.outbox o SET id = DEFAULT, payload = COALESCE(jsonb_set(o.payload, '{metadata}',
-        metadata || jsonb_build_object('renumbered', jsonb_build_object(
-            'from', CASE WHEN metadata #> '{renumbered,to}' = to_jsonb(old_id)
-                         THEN metadata #> '{renumbered,from}' ELSE to_jsonb(old_id) END,
-            'to', currval(events.outbox_sequence('events.outbox'))))), o.payload)
-    WHERE o.id = old_id
-    RETURNING o.id, o.payload #> '{metadata,renumbered,to}' INTO new_id, noted_id;
-    -- Columns are computed in their order, and an adopted table can have the id after the payload.
-    IF metadata IS NOT NULL AND noted_id <> to_jsonb(new_id) THEN
-        UPDATE events.outbox o
-        SET payload = jsonb_set(o.payload, '{metadata,renumbered,to}', to_jsonb(new_id))
-        WHERE o.id = new_id;
-    END IF;
-END
-$$;
 COMMENT ON TABLE events.outbox_meta IS 'installing version 30, part 6';
 $outbox_sql$;
             RETURN;
@@ -893,8 +898,7 @@ CREATE FUNCTION events.outbox_notify_mode() RETURNS TEXT
 LANGUAGE sql STABLE PARALLEL SAFE
 AS $$SELECT 'gated'$$;
 
-CREATE FUNCTION events.outbox_must_notify() RETURNS BOOLEAN
-LANGUAGE sql AS $$
+CREATE FUNCTION events.outbox_must_notify() RETURNS BOOLEAN LANGUAGE sql AS $$
     SELECT CASE WHEN pg_catalog.texteq(events.outbox_notify_mode(), 'gated')
         THEN NOT pg_catalog.pg_try_advisory_xact_lock_shared(
             1734440037, 'events.outbox'::pg_catalog.regclass::pg_catalog.int4)

@@ -1,4 +1,20 @@
--- THE PUBLIC ID OF AN OVERTAKEN EVENT
+-- NEW IDS, AND THE PUBLIC ID OF AN OVERTAKEN EVENT
+
+-- Returns the sequence of a table's ids, which can have any name in an adopted table. The lookup is
+-- slow, so IMMUTABLE moves it into the caller's plan, which a change of the table invalidates.
+CREATE FUNCTION events.outbox_sequence(outbox REGCLASS) RETURNS REGCLASS
+LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    used REGCLASS := pg_get_serial_sequence(outbox::text, 'id');
+BEGIN
+    IF used IS NULL THEN -- a copied table does not own its sequence
+        SELECT to_regclass(split_part(pg_get_expr(d.adbin, outbox), '''', 2)) INTO used
+        FROM pg_attrdef d JOIN pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum
+        WHERE d.adrelid = outbox AND a.attname = 'id';
+    END IF;
+    RETURN CASE WHEN has_sequence_privilege(used, 'USAGE') THEN used END;
+END
+$$;
 
 -- Gives an event of this transaction the next id. If its public id may have been looked up, its
 -- envelope notes the first id, from which that is derived. It notes the new one too, so that a copy
@@ -7,8 +23,7 @@
 --
 -- The commit fails if the first id cannot be given up: a foreign key refers to it and does not
 -- follow it, or it is listed and there is no envelope.
-CREATE FUNCTION events.outbox_new_id(old_id BIGINT) RETURNS VOID
-LANGUAGE plpgsql AS $$
+CREATE FUNCTION events.outbox_new_id(old_id BIGINT) RETURNS VOID LANGUAGE plpgsql AS $$
 DECLARE
     listed CONSTANT BOOLEAN :=
         strpos(current_setting('outbox.used_ids', true) || ',', ',' || old_id || ',') > 0;
