@@ -16,12 +16,12 @@ var ErrDecode = eventdata.ErrDecode
 // members are ignored and missing fields stay zero, so either side can add fields. Besides data
 // that does not fit T, these events fail:
 //
-//   - A field looks renamed: an object at any depth lacks a required field, and has an unknown
-//     member whose value would fit there and is not empty. A field is required unless it is a
-//     pointer, or is tagged omitempty or omitzero.
-//   - T is a struct, and the data contains none of its fields. Such data usually comes from a
-//     misspelt envelope or an event of another type. If every field of T is tagged omitempty or
-//     omitzero, the data may omit all of them.
+//   - A field looks renamed: an object at any depth has exactly as many unknown members as it lacks
+//     required fields, and one of those members is not empty and would fit into one of those fields.
+//     A field is required unless it is a pointer, or is tagged omitempty or omitzero. If T cannot
+//     be changed, take a json.RawMessage and decode it yourself, or use outbox.Definition.WithCodec.
+//   - T is a struct with a required field, and the data contains none of its fields. Such data
+//     usually comes from a misspelt envelope or an event of another type.
 //   - The version is 2 or later, and T is a struct, or holds structs through pointers, slices,
 //     arrays or maps. Subscribe through an outbox.Definition, which knows the type of each version,
 //     or take a json.RawMessage and check the version yourself.

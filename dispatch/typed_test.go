@@ -129,9 +129,8 @@ func accepts[T any](t *testing.T, data string, version int) (accepted bool, err 
 func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 	t.Parallel()
 	const (
-		always   = "always"
-		envelope = "as the data of an envelope"
-		never    = "never"
+		always = "always"
+		never  = "never"
 	)
 	for _, tt := range []struct {
 		name, data string
@@ -149,7 +148,10 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 
 		{"nothing, where all may be missing", `{}`, accepts[allOptional], always},
 		{"null, where all may be missing", `null`, accepts[allOptional], always},
-		{"fields of a newer producer, where all may be missing", `{"phone": "1"}`, accepts[allOptional], envelope},
+		{"fields of a newer producer, where all may be missing", `{"phone": "1"}`, accepts[allOptional], always},
+		{"nothing, for pointers", `{}`, accepts[struct{ Fee *int }], always},
+		{"null, for pointers", `null`, accepts[struct{ Fee *int }], always},
+		{"other fields, for pointers", `{"phone": "1"}`, accepts[struct{ Fee *int }], always},
 		{"anything, for a struct without fields", `{"name": "x"}`, accepts[struct{}], always},
 
 		{"a pointer: another event", `{"name": "x"}`, accepts[*amounts], never},
@@ -186,7 +188,8 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			for version, want := range []bool{tt.want == always, tt.want != never} {
+			want := tt.want == always
+			for version := range 2 {
 				if accepted, err := tt.accepts(t, tt.data, version); accepted != want {
 					t.Errorf("version %d: accepted: %t (%v), want %t", version, accepted, err, want)
 				}
@@ -203,7 +206,7 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 			t.Errorf("%v\nwant %s", err, want)
 		}
 		_, err = accepts[amounts](t, `{}`, 1)
-		if want := "(version 1): none of the expected fields (amount, currency) is present"; !strings.HasSuffix(err.Error(), want) {
+		if want := "(version 1): none of the expected fields (amount, currency) is present: tag them omitzero if they are optional"; !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("error = %v, want it to end with %q", err, want)
 		}
 	})

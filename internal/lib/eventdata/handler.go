@@ -4,13 +4,11 @@ package eventdata
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
 
 	"github.com/outbox/outbox/event"
-	"github.com/outbox/outbox/internal/lib/jsontype"
 	"github.com/outbox/outbox/internal/lib/sanitise"
 )
 
@@ -20,8 +18,7 @@ var ErrDecode = errors.New("event data does not decode")
 // Handler decodes an event's data into a T, and calls a function with it.
 type Handler[T any] struct {
 	fn      func(context.Context, *event.Event, T) error
-	refusal error // set if a part of T cannot be decoded
-	shape   *shape
+	decoder *decoder
 	// firstVersionOnly is true if an event of version 2 or later fails.
 	firstVersionOnly bool
 }
@@ -36,18 +33,17 @@ func Unversioned[T any](fn func(context.Context, *event.Event, T) error) *Handle
 
 // Versioned returns the handler for a caller that has chosen T by the event's version.
 func Versioned[T any](fn func(context.Context, *event.Event, T) error) *Handler[T] {
-	t := reflect.TypeFor[T]()
-	return &Handler[T]{fn: fn, refusal: jsontype.Decoding(t), shape: shapeOf(t)}
+	return &Handler[T]{fn: fn, decoder: decoderOf(reflect.TypeFor[T]())}
 }
 
-// CheckData implements [jsontype.Checked].
-func (h *Handler[T]) CheckData() error { return h.refusal }
+// CheckData implements jsontype.Checked.
+func (h *Handler[T]) CheckData() error { return h.decoder.refusal }
 
 // Handle implements dispatch.Handler.
 func (h *Handler[T]) Handle(ctx context.Context, e *event.Event) error {
 	// Subscribe has not seen the check if another handler wraps this one.
-	if h.refusal != nil {
-		return h.refusal
+	if err := h.CheckData(); err != nil {
+		return err
 	}
 	if h.firstVersionOnly && e.Version > 1 {
 		return fmt.Errorf("%w: %s has version %d, but Typed reads %s only from version 1: "+
@@ -56,13 +52,7 @@ func (h *Handler[T]) Handle(ctx context.Context, e *event.Event) error {
 	}
 
 	var data T
-	err := json.Unmarshal(e.Data, &data)
-	if err == nil {
-		err = h.shape.checkFields(reflect.ValueOf(&data), e)
-	} else {
-		err = h.shape.explain(err, e.Data)
-	}
-	if err != nil {
+	if err := h.decoder.decode(e, reflect.ValueOf(&data)); err != nil {
 		return failure(reflect.TypeFor[T](), e, err)
 	}
 	return h.fn(ctx, e, data)

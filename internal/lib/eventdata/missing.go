@@ -1,7 +1,6 @@
 package eventdata
 
 import (
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -14,13 +13,14 @@ import (
 // checkFields returns an error if a field of v is zero only because e's data has its value in
 // another place, or is about something else. v points to the value that was decoded from e.
 //
-// Most data sets every field, and is not read again. Other data is scanned, but not decoded.
-func (s *shape) checkFields(v reflect.Value, e *event.Event) error {
+// Most data is not read again, because allKnown says that each member has found a field, or because
+// it sets every field. Other data is scanned, but not decoded.
+func (s *shape) checkFields(v reflect.Value, e *event.Event, allKnown bool) error {
 	v = indirect(v)
 	if !s.hasFields || !v.IsValid() { // The handler can tell a nil pointer from an empty struct.
 		return nil
 	}
-	hasGap := s.hasGap(v)
+	hasGap := !allKnown && s.hasGap(v)
 	isEmpty := len(s.fields) > 0 && v.IsZero()
 	if !hasGap && !isEmpty {
 		return nil
@@ -38,7 +38,7 @@ func (s *shape) checkFields(v reflect.Value, e *event.Event) error {
 		}
 	}
 	if isEmpty {
-		return s.checkAnyField(e)
+		return s.checkAnyField(e.Data)
 	}
 	return nil
 }
@@ -102,21 +102,18 @@ func (s *shape) checkEnvelope(payload []byte) error {
 	return nil
 }
 
-// checkAnyField returns an error if e's data has none of the struct's fields, although a publisher
-// of that struct would have written one. It names no member, because the data could be a map.
-func (s *shape) checkAnyField(e *event.Event) error {
-	hasMembers := false
-	for name := range jsonscan.Members(e.Data) {
+// checkAnyField returns an error if data has none of the struct's fields, although one of them is
+// required. It names no member, because the data could be a map.
+func (s *shape) checkAnyField(data []byte) error {
+	if s.missing(make([]bool, len(s.fields))) == nil {
+		return nil
+	}
+	for name := range jsonscan.Members(data) {
 		if s.match(name) >= 0 {
 			return nil
 		}
-		hasMembers = true
 	}
-	alwaysWritten := slices.ContainsFunc(s.fields, func(f field) bool { return !f.omittable && !f.BehindPointer })
-	if !alwaysWritten && (e.Version > 0 || !hasMembers) {
-		return nil
-	}
-	return errors.New(s.noneIsPresent())
+	return fmt.Errorf("%s: tag them omitzero if they are optional", s.noneIsPresent())
 }
 
 func (s *shape) noneIsPresent() string {

@@ -3,6 +3,7 @@ package eventdata_test
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -43,7 +44,7 @@ func TestARenameFailsInEveryPlace(t *testing.T) {
 	for object, renamed := range map[string]bool{
 		`{"order": 1, "total": 4200}`:                   true,
 		`{"total":4200,"ORDER":0}`:                      true,
-		`{"order": 1, "a": "}", "b": 0, "total": -1}`:   true,
+		`{"order": 1, "a": "}", "b": 0, "total": -1}`:   false,
 		`{"order": 1, "amount": 4200}`:                  false,
 		`{"order": 1, "AMOUNT": 0, "total": 4200}`:      false,
 		`{"order": 1, "\u0061mount": 0, "total": 4200}`: false,
@@ -56,7 +57,8 @@ func TestARenameFailsInEveryPlace(t *testing.T) {
 			want := ""
 			if renamed {
 				want = "): " + place.path + " (int) is missing, and the unknown member total would fit there: " +
-					"follow the rename, or tag the field Amount omitzero if it is optional"
+					"follow the rename, or tag the field Amount omitzero if it is optional; " +
+					"for a struct of another module, turn this check off with Definition.WithCodec"
 			}
 			data := fmt.Sprintf(place.data, object)
 			for version := range 2 {
@@ -129,13 +131,34 @@ func TestWhatFitsAMissingField(t *testing.T) {
 	}
 }
 
+func TestARenameNeedsEqualNumbers(t *testing.T) {
+	t.Parallel()
+	type wide struct {
+		ID, A, B, C int
+		Note        string `json:",omitzero"`
+	}
+	for lacking := range 4 {
+		for unknown := range 5 {
+			members := slices.Concat([]string{`"ID": 1`},
+				[]string{`"A": 1`, `"B": 1`, `"C": 1`}[lacking:],
+				[]string{`"w": 1`, `"x": 0`, `"y": "}"`, `"z": 1`}[:unknown])
+			data := "{" + strings.Join(members, ", ") + "}"
+			want := ""
+			if lacking > 0 && lacking == unknown {
+				want = "A (int) is missing, and the unknown member w would fit"
+			}
+			wantError(t, data, read[wide](t, 1, data), want)
+		}
+	}
+}
+
 func TestARenameNamesOnlyWhatIsPlainlyAField(t *testing.T) {
 	t.Parallel()
 	for data, want := range map[string]string{
 		`{"order": 1, "amount_v2": 1}`:        "member amount_v2 would",
 		`{"order": 1, "jane@example.org": 1}`: "member * would",
 		`{"order": 1, "cus_4711": 1}`:         "member * would",
-		`{"jane": 1}`:                         "member * would",
+		`{"jane": 1, "joe": 2}`:               "member * would",
 	} {
 		wantError(t, data, read[Payment](t, 1, data), want)
 	}

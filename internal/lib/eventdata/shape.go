@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"reflect"
 	"slices"
-	"sync"
 
 	"github.com/outbox/outbox/internal/lib/jsontype"
 )
@@ -30,24 +29,10 @@ type field struct {
 	jsontype.Field
 	shape *shape
 	key   []byte
-	// omittable is true if the field is tagged omitempty or omitzero.
-	omittable bool
 	// optional is true if the data may lack the field whatever else it has.
 	optional bool
 	// pointer is the index of the innermost embedded pointer that leads to the field, if any.
 	pointer []int
-}
-
-// shapes maps a reflect.Type to its *shape.
-var shapes sync.Map
-
-func shapeOf(t reflect.Type) *shape {
-	if s, found := shapes.Load(t); found {
-		return s.(*shape)
-	}
-	s := buildShape(t, map[reflect.Type]*shape{})
-	shapes.Store(t, s)
-	return s
 }
 
 // buildShape returns the shape of t. begun ends the recursion for a type that contains itself.
@@ -76,8 +61,8 @@ func (s *shape) addFields(begun map[reflect.Type]*shape) {
 			continue
 		}
 		f := field{Field: declared, shape: buildShape(declared.Type, begun), key: []byte(declared.Key)}
-		f.omittable = slices.Contains(f.Options, "omitempty") || slices.Contains(f.Options, "omitzero")
-		f.optional = f.omittable || f.Type.Kind() == reflect.Pointer
+		f.optional = f.Type.Kind() == reflect.Pointer || slices.Contains(f.Options, "omitempty") ||
+			slices.Contains(f.Options, "omitzero")
 		for n := 1; n < len(f.Index); n++ {
 			if s.t.FieldByIndex(f.Index[:n]).Type.Kind() == reflect.Pointer {
 				f.pointer = f.Index[:n]

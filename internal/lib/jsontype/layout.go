@@ -70,3 +70,8 @@ func IsProtobuf(t reflect.Type) bool {
 	_, found := reflect.PointerTo(t).MethodByName("ProtoReflect")
 	return found
 }
+
+// IsEmpty reports whether v is zero, or is a slice or a map without elements.
+func IsEmpty(v reflect.Value) bool {
+	return v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+}
