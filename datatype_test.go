@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -90,9 +91,7 @@ func TestEverySubscriptionRefusesAnUnusableType(t *testing.T) {
 		"no field of outbox.money is exported":   waysToDecode[*money](),
 		"cannot decode into the interface error": waysToDecode[error](),
 		"cannot decode into chan int":            waysToDecode[chan int](),
-		"Total (outbox.money) is stored as {}":   waysToDecode[invoice](),
 		"[].Time (time.Time) is embedded":        waysToDecode[map[string]*stamped](),
-		"[].Target (fmt.Stringer) can never be":  waysToDecode[[]struct{ Target fmt.Stringer }](),
 	} {
 		for way, subscribe := range ways {
 			w, _ := unstartedWorker(t)
@@ -104,21 +103,33 @@ func TestEverySubscriptionRefusesAnUnusableType(t *testing.T) {
 	}
 }
 
-func TestEverySubscriptionRefusesALiftWhoseResultWouldBeLost(t *testing.T) {
+func TestEverySubscriptionAcceptsATypeWhoseValuesCanBeWhole(t *testing.T) {
 	t.Parallel()
-	type exact struct{ Total big.Int } // It decodes, but a lift's result is encoded first.
-	lifted := Define[exact]("Paid", "order", LiftFrom(1, toZero[int, exact]))
-	for way, subscribe := range subscriptionsOf(lifted, nil, nil, ignore[exact]) {
+	for way, subscribe := range waysToDecode[struct {
+		Link  *url.URL
+		Total big.Int
+		Cause error
+	}]() {
 		w, _ := unstartedWorker(t)
-		if err := subscribe(w, "ledger"); !strings.Contains(fmt.Sprint(err), "Total (big.Int)") {
-			t.Errorf("%s: got %v, want an error that names the field Total", way, err)
+		if err := subscribe(w, "ledger"); err != nil {
+			t.Errorf("%s: got %v, want no error", way, err)
 		}
+	}
+}
+
+func TestLiftCallsAMarshalerWithAPointerReceiver(t *testing.T) {
+	t.Parallel()
+	type exact struct{ Total big.Int }
+	paid := Define[exact]("Paid", "order", LiftFrom(1, func(cents int64) exact { return exact{*big.NewInt(cents)} }))
+	got, err := paid.Decode(&Event{Version: 1, Data: json.RawMessage(`4200`)})
+	if err != nil || got.Total.Int64() != 4200 {
+		t.Errorf("got %s and %v, want 4200", &got.Total, err)
 	}
 }
 
 func TestDecodeRefusesALostField(t *testing.T) {
 	t.Parallel()
-	_, err := Define[invoice]("Paid", "order").Decode(&Event{Data: json.RawMessage(`{"Number": 7}`)})
+	_, err := Define[invoice]("Paid", "order").Decode(&Event{Data: json.RawMessage(`{"Number": 7, "Total": {"cents": 4200}}`)})
 	if !strings.Contains(fmt.Sprint(err), "Total (outbox.money)") {
 		t.Errorf("got %v, want an error that names the field Total", err)
 	}

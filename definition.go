@@ -136,8 +136,8 @@ func (d *Definition[T]) Message(aggregate any, data T) Message {
 // Subscribe registers fn as the subscriber's handler for this event type. See [Worker.Subscribe]
 // and [Typed]. An event whose version the definition does not know fails with [ErrDecode].
 //
-// Subscribe returns an error if a part of T, or of a lift's type, can never be decoded from JSON.
-// It also does if w has a definition of the same event type for another aggregate type.
+// Subscribe returns an error if T or a lift's type is one that [dispatch.Typed] rejects. It also
+// does if w has a definition of the same event type for another aggregate type.
 func (d *Definition[T]) Subscribe(w *Worker, subscriber string, fn func(ctx context.Context, e *Event, data T) error, opts ...SubscribeOption) error {
 	return d.subscribe(w, subscriber, d.typed(fn), opts)
 }

@@ -35,7 +35,7 @@ type Lift struct {
 // Keep a lift as long as events of its version exist, including in archives that you may replay.
 //
 // A lift's result is encoded as JSON on its way to the handler, under the rules of [Message.Data].
-// Subscribing fails if the type New breaks them, and an attempt fails if only its value does.
+// The attempt fails if it breaks them.
 func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 	handler := func(own publish.Encoder, next Handler) Handler {
 		output := codecFor[New](own)
@@ -49,11 +49,7 @@ func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 			lifted.Version = version + 1
 			return next.Handle(ctx, &lifted)
 		})
-		refusal := cmp.Or(jsontype.CheckHandler(next), jsontype.CheckHandler(h))
-		if refusal == nil && output == nil {
-			refusal = jsontype.Encoding(reflect.TypeFor[New]())
-		}
-		return &checkedHandler{h, refusal}
+		return &checkedHandler{h, cmp.Or(jsontype.CheckHandler(next), jsontype.CheckHandler(h))}
 	}
 	return Lift{
 		version: version,

@@ -39,11 +39,13 @@ type Message struct {
 	// U+FFFD. A real U+FFFD is stored. Outbox cannot tell the two apart if a MarshalJSON method or
 	// a [Codec] computes the text, or reads it from a struct that has a lock.
 	//
-	// Publishing rejects data whose type has a part that encoding/json would not store: a struct
-	// with only unexported fields, an unexported field with a json tag, a field beside an embedded
-	// type with a marshaler, such as time.Time, or an opaque protobuf message (see
-	// [Definition.WithCodec]). Tag a field json:"-" if it need not be stored. An unexported field
-	// without a tag is skipped, because it can be a lock or a cache.
+	// A marshaler with a pointer receiver is always called, even where json.Marshal would skip it.
+	//
+	// Publishing rejects data with a part that encoding/json would not store. That is a struct with
+	// only unexported fields, or an unexported field with a json tag, unless they are empty. It is
+	// also a field beside an embedded type with a marshaler, such as time.Time, and an opaque
+	// protobuf message (see [Definition.WithCodec]). Tag a field json:"-" if it need not be stored.
+	// An unexported field without a tag is skipped, because it can be a lock or a cache.
 	//
 	// PostgreSQL stores the data as jsonb. Numbers keep every digit, but white space, key order and
 	// duplicate keys are lost.

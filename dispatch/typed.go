@@ -22,11 +22,12 @@ var ErrDecode = eventdata.ErrDecode
 //     be changed, take a json.RawMessage and decode it yourself, or use outbox.Definition.WithCodec.
 //   - T is a struct with a required field, and the data contains none of its fields. Such data
 //     usually comes from a misspelt envelope or an event of another type.
+//   - The data has members for a struct whose fields are all unexported.
 //   - The version is 2 or later, and T is a struct, or holds structs through pointers, slices,
 //     arrays or maps. Subscribe through an outbox.Definition, which knows the type of each version,
 //     or take a json.RawMessage and check the version yourself.
 //
-// The first two checks do not look inside a type that has its own unmarshaler.
+// The first three checks do not look inside a type that has its own unmarshaler.
 //
 // A decoding error wraps [ErrDecode] and is retried. During a rolling deploy an old worker can get
 // new events, and a new worker then makes the next attempt. A permanent error would turn those
@@ -34,9 +35,9 @@ var ErrDecode = eventdata.ErrDecode
 // is head-of-line blocking: an event that never decodes blocks its aggregate until its attempts are
 // used up. To avoid that, add middleware that wraps ErrDecode in [Permanent].
 //
-// Subscribe rejects the handler if T has a part into which no JSON can be decoded, such as a struct
-// whose data is all in unexported fields, an unexported field with a json tag, or a field of an
-// interface type with methods. Tag such a field json:"-" if fn does not need it.
+// Subscribe rejects the handler if T can hold no data, or declares a field that encoding/json would
+// skip, such as an unexported field with a json tag. Tag such a field json:"-" if fn does not need
+// it.
 func Typed[T any](fn func(ctx context.Context, e *event.Event, data T) error) Handler {
 	if fn == nil {
 		return HandlerFunc(nil) // Subscribe rejects a nil handler

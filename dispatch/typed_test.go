@@ -206,8 +206,8 @@ func TestTypedRefusesDataWithoutItsFields(t *testing.T) {
 			t.Errorf("%v\nwant %s", err, want)
 		}
 		_, err = accepts[amounts](t, `{}`, 1)
-		if want := "(version 1): none of the expected fields (amount, currency) is present: tag them omitzero if they are optional"; !strings.HasSuffix(err.Error(), want) {
-			t.Errorf("error = %v, want it to end with %q", err, want)
+		if want := "(version 1): none of the expected fields (amount, currency) is present: follow the publisher's names, or tag"; !strings.Contains(err.Error(), want) {
+			t.Errorf("error = %v, want it to contain %q", err, want)
 		}
 	})
 }
@@ -318,13 +318,12 @@ func TestWrappedTypedHandlerStillRefusesItsType(t *testing.T) {
 	wantContains(t, "error", fmt.Sprint(err), "no field of struct { dispatch_test.upper } is exported")
 }
 
-func TestSubscribeRefusesAFieldThatStaysEmpty(t *testing.T) {
+func TestAFieldThatStaysEmptyFailsTheEvent(t *testing.T) {
 	t.Parallel()
 	type invoice struct {
 		Number int
 		Name   struct{ upper }
 	}
-	d, _ := newObserved(t, dispatch.Config{})
-	err := d.Subscribe(eventType, "mail", typed[invoice]())
-	wantContains(t, "error", fmt.Sprint(err), "Name (struct { dispatch_test.upper })")
+	_, err := accepts[invoice](t, `{"Number": 7, "Name": {"upper": "A"}}`, 1)
+	wantContains(t, "error", fmt.Sprint(err), "Name (struct { dispatch_test.upper }) would stay empty")
 }

@@ -85,7 +85,7 @@ func TestOneofFromBeforeTheCodec(t *testing.T) {
 		type payoutV1 pb.Payout
 		lift := outbox.LiftFrom(1, func(old *payoutV1) *pb.Payout { return (*pb.Payout)(old) })
 		got, err := defineProto[*pb.Payout]("PaidOut", "order", lift).Decode(stored)
-		if err == nil || !strings.Contains(err.Error(), "can never be decoded") {
+		if err == nil || !strings.Contains(err.Error(), "is a protobuf oneof") {
 			t.Errorf("got %v and %v, want a refusal of the oneof", got, err)
 		}
 	})

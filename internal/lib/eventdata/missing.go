@@ -21,24 +21,17 @@ func (s *shape) checkFields(v reflect.Value, e *event.Event, allKnown bool) erro
 		return nil
 	}
 	hasGap := !allKnown && s.hasGap(v)
-	isEmpty := len(s.fields) > 0 && v.IsZero()
-	if !hasGap && !isEmpty {
-		return nil
-	}
-
+	isEmpty := v.IsZero()
 	// This comes before the search for a rename, which could take "version" for a number's new name.
-	if e.Version == 0 && len(s.fields) > 0 {
-		if err := s.checkEnvelope(e.Data); err != nil {
+	if len(s.fields) > 0 && (hasGap || isEmpty) {
+		if err := s.checkSubject(e, isEmpty); err != nil {
 			return err
 		}
 	}
 	if hasGap {
-		if r := s.findRename(e.Data); r != nil {
-			return r
+		if d := s.findDropped(e.Data); d != nil {
+			return d
 		}
-	}
-	if isEmpty {
-		return s.checkAnyField(e.Data)
 	}
 	return nil
 }
@@ -58,11 +51,12 @@ func (s *shape) hasGap(v reflect.Value) bool {
 	case reflect.Struct:
 		for i := range s.fields {
 			f := &s.fields[i]
-			value, ok := f.in(v)
-			if ok && (!f.optional && value.IsZero() || f.shape.hasFields && f.shape.hasGap(value)) {
+			value, err := v.FieldByIndexErr(f.Index) // It fails behind an embedded nil pointer.
+			if err == nil && (!f.optional && value.IsZero() || f.shape.hasFields && f.shape.hasGap(value)) {
 				return true
 			}
 		}
+		return s.hidesData
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
 			if s.element.hasFields && s.element.hasGap(v.Index(i)) {
@@ -75,45 +69,38 @@ func (s *shape) hasGap(v reflect.Value) bool {
 	return false
 }
 
-// checkEnvelope returns an error if payload is a misspelt envelope, whose data no field receives. A
-// payload of an adopted table can look the same, so it passes if the struct describes it.
-func (s *shape) checkEnvelope(payload []byte) error {
-	mistake := event.Misspelt(payload)
-	if mistake == "" {
+// checkSubject returns an error if e's data is about something else than the struct: it has none of
+// the fields although one is required, or it is a misspelt envelope whose data no field receives. A
+// payload of an adopted table can look like an envelope, so it passes if the struct describes it.
+func (s *shape) checkSubject(e *event.Event, isEmpty bool) error {
+	mistake := ""
+	if e.Version == 0 {
+		mistake = event.Misspelt(e.Data)
+	}
+	if mistake == "" && !isEmpty {
 		return nil
 	}
 	present := make([]bool, len(s.fields))
 	dropsData := false
-	for name, value := range jsonscan.Members(payload) {
-		// Each name resembles "version", "metadata" or "data", and only the last is this short.
-		isData := len(name) <= len(`"data"`)+1 && value[0] == '{'
+	for name, value := range jsonscan.Members(e.Data) {
+		// In an envelope, each name resembles "version", "metadata" or "data". Only the last is this short.
+		isData := mistake != "" && len(name) <= len(`"data"`)+1 && value[0] == '{'
 		if i := s.match(name); i >= 0 {
 			present[i] = true
 		} else if isData {
 			dropsData = true
 		}
 	}
+	hasNone := !slices.Contains(present, true)
 	switch missing := s.missing(present); {
-	case !slices.Contains(present, true) && !s.takesRest:
+	case hasNone && mistake != "" && !s.takesRest:
 		return fmt.Errorf("%s: a misspelt envelope? %s", s.noneIsPresent(), mistake)
 	case dropsData && missing != nil:
 		return fmt.Errorf("the field %s is missing: a misspelt envelope? %s", missing[0].Key, mistake)
+	case hasNone && isEmpty && missing != nil: // The error names no member, because the data could be a map.
+		return fmt.Errorf("%s: follow the publisher's names, or tag the fields omitzero if they are optional; %s", s.noneIsPresent(), turnOff)
 	}
 	return nil
-}
-
-// checkAnyField returns an error if data has none of the struct's fields, although one of them is
-// required. It names no member, because the data could be a map.
-func (s *shape) checkAnyField(data []byte) error {
-	if s.missing(make([]bool, len(s.fields))) == nil {
-		return nil
-	}
-	for name := range jsonscan.Members(data) {
-		if s.match(name) >= 0 {
-			return nil
-		}
-	}
-	return fmt.Errorf("%s: tag them omitzero if they are optional", s.noneIsPresent())
 }
 
 func (s *shape) noneIsPresent() string {
@@ -128,23 +115,22 @@ func (s *shape) noneIsPresent() string {
 	return fmt.Sprintf("none of the expected fields (%s) is present", strings.Join(keys, ", "))
 }
 
-// missing returns the required fields that an object lacks. The fields behind an embedded pointer
-// are required only if one of them is present, because the pointer otherwise stays nil.
+// missing returns the required fields that an object lacks. A field behind an embedded pointer is
+// required only if one beside it is present, because the pointer otherwise stays nil.
 func (s *shape) missing(present []bool) (fields []*field) {
 	for i := range s.fields {
 		f := &s.fields[i]
-		if !present[i] && !f.optional && (f.pointer == nil || s.fills(f.pointer, present)) {
+		if !present[i] && !f.optional && (!f.BehindPointer || s.hasSibling(f, present)) {
 			fields = append(fields, f)
 		}
 	}
 	return fields
 }
 
-// fills reports whether a present field lies behind the embedded pointer with the given index.
-func (s *shape) fills(pointer []int, present []bool) bool {
-	for i := range s.fields {
-		index := s.fields[i].Index
-		if present[i] && len(index) > len(pointer) && slices.Equal(index[:len(pointer)], pointer) {
+// hasSibling reports whether a present field belongs to the struct that declares f.
+func (s *shape) hasSibling(f *field, present []bool) bool {
+	for i, other := range s.fields {
+		if present[i] && slices.Equal(other.Index[:len(other.Index)-1], f.Index[:len(f.Index)-1]) {
 			return true
 		}
 	}

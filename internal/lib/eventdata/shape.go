@@ -1,10 +1,10 @@
 package eventdata
 
 import (
-	"bytes"
 	"encoding/json"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/outbox/outbox/internal/lib/jsontype"
 )
@@ -22,17 +22,15 @@ type shape struct {
 	fields    []field
 	byKey     map[string]int // indexes into fields
 	takesRest bool           // whether a map receives the members that match no field
+	hidesData bool           // whether the struct can hold data, but has no field to receive it
 }
 
 // field is a field of a struct, or of a struct that it embeds.
 type field struct {
 	jsontype.Field
 	shape *shape
-	key   []byte
 	// optional is true if the data may lack the field whatever else it has.
 	optional bool
-	// pointer is the index of the innermost embedded pointer that leads to the field, if any.
-	pointer []int
 }
 
 // buildShape returns the shape of t. begun ends the recursion for a type that contains itself.
@@ -54,20 +52,17 @@ func buildShape(t reflect.Type, begun map[reflect.Type]*shape) *shape {
 }
 
 func (s *shape) addFields(begun map[reflect.Type]*shape) {
+	receivers, hidesData := jsontype.Receivers(s.t)
+	s.hidesData = hidesData
 	s.byKey = map[string]int{}
-	for _, declared := range jsontype.Winners(s.t) {
+	for _, declared := range receivers {
 		if declared.TakesRest {
 			s.takesRest = true
 			continue
 		}
-		f := field{Field: declared, shape: buildShape(declared.Type, begun), key: []byte(declared.Key)}
+		f := field{Field: declared, shape: buildShape(declared.Type, begun)}
 		f.optional = f.Type.Kind() == reflect.Pointer || slices.Contains(f.Options, "omitempty") ||
 			slices.Contains(f.Options, "omitzero")
-		for n := 1; n < len(f.Index); n++ {
-			if s.t.FieldByIndex(f.Index[:n]).Type.Kind() == reflect.Pointer {
-				f.pointer = f.Index[:n]
-			}
-		}
 		s.byKey[f.Key] = len(s.fields)
 		s.fields = append(s.fields, f)
 	}
@@ -89,7 +84,8 @@ func holdsStruct(t reflect.Type) bool {
 		return false
 	}
 	_, opaque := jsontype.Target(t)
-	return opaque || len(jsontype.Fields(t)) > 0
+	receivers, hidesData := jsontype.Receivers(t)
+	return opaque || len(receivers) > 0 || hidesData
 }
 
 // match returns the index of the field that receives the member with the quoted name, or -1. Like
@@ -100,25 +96,11 @@ func (s *shape) match(quoted []byte) int {
 		return i
 	}
 	for i := range s.fields {
-		if bytes.EqualFold(s.fields[i].key, name) {
+		if strings.EqualFold(s.fields[i].Key, string(name)) {
 			return i
 		}
 	}
 	return -1
-}
-
-// in returns the value of f in the struct v. ok is false if an embedded pointer on the way is nil.
-func (f *field) in(v reflect.Value) (_ reflect.Value, ok bool) {
-	for _, i := range f.Index {
-		if v.Kind() == reflect.Pointer {
-			if v.IsNil() {
-				return v, false
-			}
-			v = v.Elem()
-		}
-		v = v.Field(i)
-	}
-	return v, true
 }
 
 // decode decodes value alone into a new value of the shape's type.

@@ -1,51 +1,13 @@
-// Package jsontype refuses the data that encoding/json would lose or alter. [Decoding] checks the
-// type of a subscription, and [Marshal] checks a value that is about to be stored. Each type is
-// examined only once.
+// Package jsontype refuses the data that encoding/json would lose or alter. [Marshal] checks a value
+// that is about to be stored, and [Decoding] checks the type of a subscription.
 package jsontype
 
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"sync"
 )
-
-// mode says what encoding/json does with a value, which decides the methods that it calls.
-type mode uint8
-
-const (
-	encode mode = iota
-	// encodeAddressable applies behind a pointer and in a slice. Only there is a marshaler with a
-	// pointer receiver called, such as that of big.Int.
-	encodeAddressable
-	decode
-)
-
-// use is a type in one mode.
-type use struct {
-	t    reflect.Type
-	mode mode
-}
-
-// hasMethod reports whether encoding/json leaves the work to a method of the type.
-func (u use) hasMethod() bool {
-	if u.mode == decode {
-		return decodesItself(u.t)
-	}
-	return encodesItself(u.t) || u.mode == encodeAddressable && encodesItself(reflect.PointerTo(u.t))
-}
-
-// inner returns the use of a field or an element of u.
-func (u use) inner(t reflect.Type, behindPointer bool) use {
-	switch {
-	case u.mode == decode:
-	case u.t.Kind() == reflect.Map:
-		u.mode = encode
-	case behindPointer:
-		u.mode = encodeAddressable
-	}
-	u.t = t
-	return u
-}
 
 // Checked is a handler that passes events' data through encoding/json.
 type Checked interface {
@@ -61,133 +23,78 @@ func CheckHandler[Handler any](h Handler) error {
 	return nil
 }
 
-// Decoding returns an error if t has a part into which no JSON can be decoded.
+// Decoding returns an error if no data can be decoded into t, or if t declares a part for data that
+// encoding/json would skip in silence. Other parts fail only for data that has a value for them.
 func Decoding(t reflect.Type) error {
-	defects := checkOf(use{t, decode}).defects
-	t, _ = Target(t)
-	switch {
-	case len(defects) == 0:
-		return nil
-	case defects[0].path != "" || defects[0].t != t:
-	case t.Kind() == reflect.Struct && len(Fields(t)) == 0:
-		return fmt.Errorf("no field of %s is exported, so encoding/json would leave it empty: %s", t, defects[0].fault.advice())
-	case t.Kind() == reflect.Interface:
+	var defects []defect
+	decode.walk(t, "", map[reflect.Type]bool{}, func(path string, l layout) {
+		for _, d := range l.defects {
+			if d.fault != storedEmpty && d.fault != omitted {
+				defects = append(defects, d.under(path))
+			}
+		}
+	})
+
+	t, hasUnmarshaler := Target(t)
+	l := decode.layoutOf(t)
+	switch kind := t.Kind(); {
+	case hasUnmarshaler:
+	case l.hidesData && slices.ContainsFunc(l.skipped, func(f Field) bool { return f.owner == t }):
+		return fmt.Errorf("no field of %s is exported, so encoding/json would leave it empty: %s", t, exportFields)
+	case kind == reflect.Interface && t.NumMethod() > 0:
 		return fmt.Errorf("encoding/json cannot decode into the interface %s: use a concrete type, or Definition.WithCodec", t)
-	case refusesJSON(t):
+	case kind == reflect.Chan || kind == reflect.Func:
 		return fmt.Errorf("encoding/json cannot decode into %s", t)
 	}
 	return refusal(defects)
 }
 
-// Encoding returns an error if t has a part that would not be stored.
-func Encoding(t reflect.Type) error { return refusal(checkOf(use{t, encode}).defects) }
-
-// check is the result of examining a type, and all types that it leads to.
-type check struct {
-	stored       []Field // set if the type is a struct
-	defects      []defect
-	hasInterface bool
+// Receivers returns the fields of the struct t that encoding/json fills. hidesData is true if there
+// are none, although t can hold data.
+func Receivers(t reflect.Type) (fields []Field, hidesData bool) {
+	l := decode.layoutOf(t)
+	return l.stored, l.hidesData
 }
 
-// checks has a map from reflect.Type to *check for each mode.
-var checks [decode + 1]sync.Map
+// walk calls visit once for t, and for each type that encoding/json reaches from it.
+func (d direction) walk(t reflect.Type, path string, seen map[reflect.Type]bool, visit func(path string, l layout)) {
+	if seen[t] {
+		return
+	}
+	seen[t] = true
+	l := d.layoutOf(t)
+	visit(path, l)
+	for _, f := range l.stored {
+		d.walk(f.Type, join(path, f.Name), seen, visit)
+	}
+	switch kind := t.Kind(); {
+	case l.hasMethod:
+	case kind == reflect.Pointer:
+		d.walk(t.Elem(), path, seen, visit)
+	case kind == reflect.Slice || kind == reflect.Array || kind == reflect.Map:
+		d.walk(t.Elem(), join(path, element), seen, visit)
+	}
+}
 
-func checkOf(u use) *check {
-	if c, found := checks[u.mode].Load(u.t); found {
+// check is what [Marshal] knows about a type.
+type check struct {
+	layout
+	// needsSearch is true if the type leads to a defect, an interface or a marshaler that needs a
+	// pointer. Other values are encoded without a look at them.
+	needsSearch bool
+}
+
+// checks maps a reflect.Type to its *check.
+var checks sync.Map
+
+func checkOf(t reflect.Type) *check {
+	if c, found := checks.Load(t); found {
 		return c.(*check)
 	}
-	c := new(check)
-	if u.t.Kind() == reflect.Struct {
-		c.stored = layoutOf(u.t).stored
-	}
-	c.visit(u, "", map[use]bool{})
-	checks[u.mode].Store(u.t, c)
+	c := &check{layout: encode.layoutOf(t)}
+	encode.walk(t, "", map[reflect.Type]bool{}, func(_ string, l layout) {
+		c.needsSearch = c.needsSearch || l.defects != nil || l.isInterface || l.needsPointer
+	})
+	checks.Store(t, c)
 	return c
-}
-
-// visit examines the part of c's type at path. entered has the types whose own parts were visited.
-func (c *check) visit(u use, path string, entered map[use]bool) {
-	c.hasInterface = c.hasInterface || u.t.Kind() == reflect.Interface
-	if u.hasMethod() {
-		for _, d := range u.promotionDefects() {
-			c.report(u, d.under(path))
-		}
-		return
-	}
-	if refusesJSON(u.t) || u.t.Kind() == reflect.Map && !decodesAsKey(u.t.Key()) {
-		c.report(u, defect{path, u.t, undecodable})
-	}
-	switch kind := u.t.Kind(); kind {
-	case reflect.Struct:
-		c.visitStruct(u, path, entered)
-	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-		if entered[u] {
-			return
-		}
-		entered[u] = u.t.Name() != "" // Only a named type can contain itself.
-		if kind != reflect.Pointer {
-			path = join(path, element)
-		}
-		c.visit(u.inner(u.t.Elem(), kind != reflect.Array), path, entered)
-	}
-}
-
-func (c *check) visitStruct(u use, path string, entered map[use]bool) {
-	if entered[u] {
-		return
-	}
-	l := layoutOf(u.t)
-	switch {
-	case l.isOpaque:
-		c.report(u, defect{path, u.t, opaque})
-	case len(l.stored) == 0 && u.t.NumField() > 0 && encodesItself(reflect.PointerTo(u.t)):
-		c.report(u, defect{path, u.t, u.whyWithoutMethod()})
-	case len(l.stored) == 0 && len(l.skipped) > 0:
-		c.report(u, defect{path, u.t, storedEmpty})
-	default:
-		entered[u] = true
-		for _, d := range l.defects {
-			c.report(u, d.under(path))
-		}
-		for _, f := range l.stored {
-			c.visit(u.inner(f.Type, f.BehindPointer), join(path, f.Name), entered)
-		}
-	}
-}
-
-// report adds a defect that was found in u. A part that Go cannot decode is no defect for a
-// publisher, because it is stored, and a receiver can have another type.
-func (c *check) report(u use, d defect) {
-	if u.mode == decode || d.fault != undecodable && d.fault != unsettable {
-		c.defects = append(c.defects, d)
-	}
-}
-
-// whyWithoutMethod returns the fault of a struct whose marshaler is of no help in this use.
-func (u use) whyWithoutMethod() fault {
-	if u.mode == decode {
-		return undecodable
-	}
-	return needsPointer
-}
-
-// refusesJSON reports whether only null can be decoded into t, unless it has an unmarshaler.
-func refusesJSON(t reflect.Type) bool {
-	switch t.Kind() {
-	case reflect.Interface:
-		return t.NumMethod() > 0
-	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
-		return true
-	}
-	return false
-}
-
-// decodesAsKey reports whether a map's key of type t can be decoded.
-func decodesAsKey(t reflect.Type) bool {
-	t = pointee(t)
-	key := reflect.Zero(t)
-	if key.CanFloat() || t.Kind() == reflect.Interface && !refusesJSON(t) {
-		return true
-	}
-	return t.Kind() == reflect.String || key.CanInt() || key.CanUint() || decodesItself(t)
 }

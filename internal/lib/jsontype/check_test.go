@@ -57,7 +57,7 @@ func TestStructWithoutDataIsAccepted(t *testing.T) {
 	}
 }
 
-func TestStructWithOnlyHiddenDataIsRefused(t *testing.T) {
+func TestStructWithOnlyHiddenDataIsNoticed(t *testing.T) {
 	for name, data := range map[string]any{
 		"a private field":                 Money{},
 		"a private field named state":     struct{ state int }{42},
@@ -77,8 +77,9 @@ func TestStructWithOnlyHiddenDataIsRefused(t *testing.T) {
 		}{cents: 42},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if Decoding(reflect.TypeOf(data)) == nil {
-				t.Error("got no refusal, want one, because a handler would get an empty value")
+			target, _ := Target(reflect.TypeOf(data))
+			if _, hidesData := Receivers(target); !hidesData && Decoding(target) == nil {
+				t.Error("got no refusal and no hidden data, want either, because a handler would get an empty value")
 			}
 		})
 	}
@@ -93,7 +94,9 @@ func TestRefusalOfAValueNamesTheTag(t *testing.T) {
 
 type (
 	// choice cannot be decoded without the help of a type that contains it.
-	choice struct{ Month fmt.Stringer }
+	choice struct {
+		Month fmt.Stringer `protobuf_oneof:"month"`
+	}
 
 	byPointer[T any] struct{ Part T }
 	byValue[T any]   map[string]T
@@ -124,9 +127,9 @@ func TestNothingIsUndecodableBelowAnUnmarshaler(t *testing.T) {
 
 func TestUnmarshalerHidesNoOtherDefect(t *testing.T) {
 	for want, data := range map[string]any{
-		"Part (jsontype.Money) is stored as {}": byPointer[Money]{},
-		"Part (jsontype.Opaque) is an opaque":   byPointer[*Opaque]{},
-		"Beside.Month (fmt.Stringer) can never be decoded": struct {
+		"Part (jsontype.Money) is stored as {}": byPointer[Money]{Money{42}},
+		"Part (jsontype.Opaque) is an opaque":   byPointer[*Opaque]{&Opaque{}},
+		"Beside.Month (fmt.Stringer) is a protobuf oneof": struct {
 			Below  byPointer[choice]
 			Beside choice
 		}{},

@@ -3,6 +3,7 @@ package jsontype
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 )
 
@@ -11,24 +12,39 @@ type defect struct {
 	path  string // such as Lines[].Price, or "" for the whole type
 	t     reflect.Type
 	fault fault
+	// lost are the fields whose data does not survive. If it is nil, every value is affected.
+	lost []Field
 }
 
-// fault completes the sentence that begins with the name of a defective part.
-type fault string
+// spares reports whether v loses nothing to d, which is a defect of its own type.
+func (d defect) spares(v reflect.Value) bool {
+	return d.lost != nil && !slices.ContainsFunc(d.lost, func(f Field) bool {
+		part, err := v.FieldByIndexErr(f.Index)
+		return err == nil && !IsEmpty(part)
+	})
+}
+
+// fault is a kind of defect. Its problem completes the sentence that begins with the part's name.
+type fault struct{ problem, advice string }
 
 const (
-	storedEmpty    fault = "is stored as {}"
-	needsPointer   fault = "is stored as {}, because its marshaler has a pointer receiver"
-	omitted        fault = "is not stored"
-	unexported     fault = "has a json tag, but is not exported"
-	keyCollides    fault = "is not stored, because another field has the same JSON name"
-	replacesFields fault = "is embedded, so it replaces the fields beside it"
-	opaque         fault = "is an opaque protobuf message, whose fields encoding/json skips"
-	undecodable    fault = "can never be decoded"
-	unsettable     fault = "can never be decoded, because it is an embedded pointer to an unexported type"
-	invalidText    fault = "is not valid UTF-8"
-	invalidKey     fault = "has a key that is not valid UTF-8"
-	notNumber      fault = "is not a number that JSON can hold"
+	exportFields = `export the fields, add the methods MarshalJSON and UnmarshalJSON, or use another type or Definition.WithCodec; tag a field json:"-" if subscribers do not need it`
+	useProtoJSON = "use protojson, through Definition.WithCodec"
+	convertText  = "convert the text to UTF-8, cut it only between characters, or use a []byte field for binary data"
+)
+
+var (
+	storedEmpty    = fault{"is stored as {}", exportFields}
+	omitted        = fault{"is not stored", exportFields}
+	unexported     = fault{"has a json tag, but is not exported", `export it, or tag it json:"-"`}
+	keyCollides    = fault{"is not stored, because another field has the same JSON name", "give each field its own name in a json tag"}
+	replacesFields = fault{"is embedded, so it replaces the fields beside it", "give the embedded field a name, or give the struct its own methods MarshalJSON and UnmarshalJSON"}
+	opaque         = fault{"is an opaque protobuf message, whose fields encoding/json skips", useProtoJSON}
+	oneof          = fault{"is a protobuf oneof, which encoding/json cannot decode", useProtoJSON}
+	unsettable     = fault{"can never be decoded, because it is an embedded pointer to an unexported type", "export that type, or embed it without the pointer"}
+	invalidText    = fault{"is not valid UTF-8", convertText}
+	invalidKey     = fault{"has a key that is not valid UTF-8", convertText}
+	notNumber      = fault{"is not a number that JSON can hold", "use null or a string in place of NaN, an infinity or a malformed number"}
 )
 
 // element stands in a path for any index or map key, because keys are payload.
@@ -49,9 +65,9 @@ func (d defect) under(path string) defect {
 
 func (d defect) String() string {
 	if d.path == "" {
-		return fmt.Sprintf("%s %s", d.t, d.fault)
+		return fmt.Sprintf("%s %s", d.t, d.fault.problem)
 	}
-	return fmt.Sprintf("%s (%s) %s", d.path, d.t, d.fault)
+	return fmt.Sprintf("%s (%s) %s", d.path, d.t, d.fault.problem)
 }
 
 // maxNamed limits the defects that one message names.
@@ -67,29 +83,5 @@ func refusal(defects []defect) error {
 	for _, d := range defects[:min(len(defects), maxNamed)] {
 		sentences = append(sentences, d.String())
 	}
-	return fmt.Errorf("%s: %s", strings.Join(sentences, "; "), defects[0].fault.advice())
-}
-
-func (f fault) advice() string {
-	switch f {
-	case opaque:
-		return "use protojson, through Definition.WithCodec"
-	case needsPointer:
-		return "use a pointer to it"
-	case unexported:
-		return `export it, or tag it json:"-"`
-	case keyCollides:
-		return "give each field its own name in a json tag"
-	case replacesFields:
-		return "give the embedded field a name, or give the struct its own methods MarshalJSON and UnmarshalJSON"
-	case undecodable:
-		return `use another type, add an UnmarshalJSON method, or tag the field json:"-"; a protobuf oneof needs protojson and Definition.WithCodec`
-	case unsettable:
-		return "export that type, or embed it without the pointer"
-	case invalidText, invalidKey:
-		return "convert the text to UTF-8, cut it only between characters, or use a []byte field for binary data"
-	case notNumber:
-		return "use null or a string in place of NaN, an infinity or a malformed number"
-	}
-	return `export the fields, add the methods MarshalJSON and UnmarshalJSON, or use another type or Definition.WithCodec; tag a field json:"-" if subscribers do not need it`
+	return fmt.Errorf("%s: %s", strings.Join(sentences, "; "), defects[0].fault.advice)
 }

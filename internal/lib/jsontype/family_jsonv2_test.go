@@ -19,8 +19,8 @@ type inlines[T any] struct {
 }
 
 func init() {
+	byPointerOnly = append(byPointerOnly, leaf(streamed{42}, `42`))
 	leaves = append(leaves,
-		leaf(streamed{42}, `42`),
 		leaf(inlines[Amount]{Amount{42}}, cents),
 		leaf(inlines[Money]{Money{42}}, cents),
 		leaf(inlines[map[string]int]{map[string]int{"Cents": 42}}, cents),

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/big"
 	"net/netip"
+	"net/url"
 	"reflect"
 	"slices"
 	"strings"
@@ -41,7 +42,27 @@ type (
 	writeOnly struct{ cents int }
 	readOnly  struct{ cents int }
 	appended  struct{ cents int }
+
+	// These have methods with pointer receivers. Without its method, each would store no 42.
+	priced struct {
+		Currency string
+		cents    int
+	}
+	level int
+	// outranked has a marshaler of either kind. The one that encoding/json prefers needs a pointer.
+	outranked struct{ cents int }
+
+	// Document has a method with the name of a marshaler, but another signature.
+	Document struct{ Cents int }
 )
+
+func (p *priced) MarshalJSON() ([]byte, error)    { return json.Marshal(p.cents) }
+func (p *priced) UnmarshalJSON(text []byte) error { return json.Unmarshal(text, &p.cents) }
+func (l *level) MarshalText() ([]byte, error)     { return fmt.Append(nil, 41+int(*l)), nil }
+func (l *level) UnmarshalText([]byte) error       { *l = 1; return nil }
+func (o *outranked) MarshalJSON() ([]byte, error) { return json.Marshal(o.cents) }
+func (outranked) MarshalText() ([]byte, error)    { return []byte("hidden"), nil }
+func (*Document) AppendText(string)               {}
 
 func (w writeOnly) MarshalJSON() ([]byte, error)       { return json.Marshal(w.cents) }
 func (r *readOnly) UnmarshalJSON(text []byte) error    { return json.Unmarshal(text, &r.cents) }
@@ -89,11 +110,14 @@ var leaves = []sample{
 	leaf(time.Date(2042, 1, 1, 0, 0, 0, 0, time.UTC), `"2042-01-01T00:00:00Z"`),
 	leaf(netip.MustParseAddr("10.0.0.42"), `"10.0.0.42"`),
 	leaf(json.RawMessage(`42`), `42`),
-	leaf(*big.NewInt(42), `42`),
 	leaf(counter(), `42`),
 	leaf(writeOnly{42}, `42`),
 	leaf(readOnly{42}, `42`),
 	leaf(appended{42}, `"42"`),
+	leaf(struct {
+		Document
+		Note string
+	}{Document{42}, "kept"}, `{"Cents":42,"Note":"kept"}`),
 	leaf(errors.New("42"), `"42"`),
 	leaf[fmt.Stringer](time.Month(42), `42`),
 	leaf(complex(42, 0), `42`),
@@ -144,6 +168,16 @@ var leaves = []sample{
 	}{Cents: 42}, cents),
 }
 
+// byPointerOnly are stored whole only if their marshalers are called through pointers.
+var byPointerOnly = []sample{
+	leaf(*big.NewInt(42), `42`),
+	leaf(priced{cents: 42}, `42`),
+	leaf(struct{ priced }{priced{cents: 42}}, `42`),
+	leaf(level(1), `"42"`),
+	leaf(map[level]bool{1: true}, `{"42":true}`),
+	leaf(outranked{42}, `42`),
+}
+
 // wrappers returns s inside each kind of container.
 func wrappers(s sample) (list []sample) {
 	t := s.value.Type()
@@ -175,24 +209,16 @@ func wrappers(s sample) (list []sample) {
 }
 
 // family returns each leaf inside every sequence of up to three containers.
-func family() (all []sample) {
-	level := leaves
+func family(inner []sample) (all []sample) {
 	for range 3 {
-		all = append(all, level...)
-		var next []sample
-		for _, s := range level {
-			next = append(next, wrappers(s)...)
+		all = append(all, inner...)
+		var outer []sample
+		for _, s := range inner {
+			outer = append(outer, wrappers(s)...)
 		}
-		level = next
+		inner = outer
 	}
-	return append(all, level...)
-}
-
-// decodes reports whether encoding/json restores the value from its text.
-func (s sample) decodes() bool {
-	target := reflect.New(s.value.Type())
-	err := json.Unmarshal([]byte(s.text), target.Interface())
-	return err == nil && reflect.DeepEqual(target.Elem().Interface(), s.value.Interface())
+	return append(all, inner...)
 }
 
 // marshalError returns the error of [Marshal].
@@ -202,23 +228,99 @@ func marshalError(data any) error {
 }
 
 func TestMarshalAgreesWithEncodingJSON(t *testing.T) {
-	for _, s := range family() {
+	for _, s := range family(leaves) {
 		data := s.value.Interface()
 		encoded, err := json.Marshal(data)
 		lost := err != nil || !strings.Contains(string(encoded), "42")
-		if err := marshalError(data); lost != (err != nil) {
-			t.Fatalf("%s is stored as %s: got the error %v, want an error: %t", s.name, encoded, err, lost)
+		got, err := Marshal(data)
+		if lost != (err != nil) || !lost && string(got) != string(encoded) {
+			t.Fatalf("%s is stored as %s: got %s and the error %v, want an error: %t", s.name, encoded, got, err, lost)
 		}
 	}
 }
 
+func TestAMarshalerWithAPointerReceiverIsCalledEverywhere(t *testing.T) {
+	for _, s := range family(byPointerOnly) {
+		got, err := Marshal(s.value.Interface())
+		if err != nil || !strings.Contains(string(got), "42") || s.text != "" && string(got) != s.text {
+			t.Fatalf("%s: got %s and the error %v, want %s with 42", s.name, got, err, s.text)
+		}
+	}
+}
+
+// A type is refused only if encoding/json cannot restore its values. If it is accepted, such a value
+// fails in encoding/json, or in package eventdata because a struct hides its data.
 func TestDecodingAgreesWithEncodingJSON(t *testing.T) {
-	for _, s := range family() {
+	for _, s := range family(slices.Concat(leaves, byPointerOnly)) {
 		if s.text == "" {
 			continue
 		}
-		if err := Decoding(s.value.Type()); s.decodes() != (err == nil) {
-			t.Fatalf("%s: got the error %v, but encoding/json restores it from %s: %t", s.name, err, s.text, s.decodes())
+		target := reflect.New(s.value.Type())
+		failure := json.Unmarshal([]byte(s.text), target.Interface())
+		restored := failure == nil && reflect.DeepEqual(target.Elem().Interface(), s.value.Interface())
+		refusal := Decoding(s.value.Type())
+		noticed := refusal != nil || failure != nil
+		decode.walk(s.value.Type(), "", map[reflect.Type]bool{}, func(_ string, l layout) {
+			// The private field of an embedded base is skipped like a struct's own.
+			noticed = noticed || l.hidesData || slices.ContainsFunc(l.defects, func(d defect) bool { return d.fault == omitted })
+		})
+		if restored == noticed {
+			t.Fatalf("%s: got the refusal %v and the error %v, but encoding/json restores it from %s: %t",
+				s.name, refusal, failure, s.text, restored)
+		}
+	}
+}
+
+type colour int
+
+func (colour) MarshalJSON() ([]byte, error) { return []byte(`"red"`), nil }
+
+// Only the marshalers that encoding/json would skip make a difference.
+func TestTheRestOfAValueIsEncodedAsUsual(t *testing.T) {
+	rest := map[string]any{
+		"keys": map[colour]colour{1: 1, 2: 2}, "nil": (*priced)(nil), "list": []int(nil), "link": "<&>",
+		"tagged": struct {
+			Number json.Number   `json:",string"`
+			Empty  time.Duration `json:",omitempty"`
+		}{Number: "1"},
+	}
+	want, err := Marshal(rest)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := Marshal([]any{level(1), rest})
+	if string(got) != `["42",`+string(want)+`]` {
+		t.Errorf("got %s and the error %v, want 42 and %s", got, err, want)
+	}
+}
+
+func TestAValueThatLosesNothingIsStored(t *testing.T) {
+	type Root struct{ pending []string }
+	type order struct {
+		Root
+		Cents int
+	}
+	link := &url.URL{Scheme: "https", Host: "example.com", Path: "/42"}
+	for _, s := range family([]sample{
+		leaf(link, ""),
+		leaf(*link, ""),
+		leaf(order{Cents: 42}, ""),
+		leaf(order{Root{pending: []string{"sent"}[:0]}, 42}, ""),
+		leaf(struct{ Root }{}, ""),
+		leaf(struct{ *Root }{}, ""),
+		leaf(struct{ Total Money }{}, ""),
+		leaf(struct{ Zone *time.Location }{}, ""),
+		leaf(struct{ Cause error }{}, ""),
+	}) {
+		if err := errors.Join(marshalError(s.value.Interface()), Decoding(s.value.Type())); err != nil {
+			t.Fatalf("%s: got %v, want no refusal", s.name, err)
+		}
+	}
+
+	link.User = url.UserPassword("jane", "secret")
+	for _, s := range family([]sample{leaf(link, ""), leaf(order{Root{pending: []string{"a"}}, 42}, "")}) {
+		if marshalError(s.value.Interface()) == nil {
+			t.Fatalf("%s: got no refusal, want one for the part that is not empty", s.name)
 		}
 	}
 }

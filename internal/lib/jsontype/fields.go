@@ -40,14 +40,6 @@ func Fields(t reflect.Type) []Field {
 	return slices.DeleteFunc(allFields(t), func(f Field) bool { return f.role != member })
 }
 
-// Winners is [Fields] without those that lose their key to another field.
-func Winners(t reflect.Type) []Field {
-	all := Fields(t)
-	return slices.DeleteFunc(slices.Clone(all), func(f Field) bool {
-		return slices.ContainsFunc(all, f.yieldsTo) || slices.ContainsFunc(all, f.collidesWith)
-	})
-}
-
 // allFields returns the fields of the struct t in every role, except those that are tagged "-".
 func allFields(t reflect.Type) []Field { return appendFields(nil, t, Field{}, nil) }
 

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/big"
 	"reflect"
 	"strings"
 	"sync"
@@ -85,18 +84,12 @@ func TestMessagesNameTheFieldAndTheWayOut(t *testing.T) {
 		want string
 	}{
 		{Money{42}, "jsontype.Money is stored as {}: export the fields"},
-		{*big.NewInt(42), "has a pointer receiver: use a pointer to it"},
 		{map[string]any{"secret": &Opaque{}}, "[] (jsontype.Opaque) is an opaque protobuf message, whose fields encoding/json skips: use protojson, through Definition.WithCodec"},
-		{order{}, "Lines[].Price (jsontype.Money) is stored as {}; Lines[].Tax (jsontype.Money) is stored as {}"},
-		{map[string]any{"secret": line{}}, "[].Price (jsontype.Money)"},
+		{order{Lines: []line{{}, {Tax: &Money{42}}}}, "Lines[].Tax (jsontype.Money) is stored as {}"},
+		{map[string]any{"secret": line{Price: &Money{42}}}, "[].Price (jsontype.Money)"},
 		{struct{ Cause error }{errors.New("secret")}, "Cause (errors.errorString) is stored as {}"},
 		{taggedPrivate(`json:"cents"`).value.Interface(), "cents (int) has a json tag, but is not exported: export it"},
-		// These values lose nothing, but others of their types would.
-		{Money{}, "jsontype.Money is stored as {}"},
-		{&Money{}, "jsontype.Money is stored as {}"},
-		{(*Money)(nil), "jsontype.Money is stored as {}"},
-		{struct{ Detail *Opaque }{}, "Detail (jsontype.Opaque) is an opaque"},
-		{struct{ *Opaque }{}, "is an opaque"},
+		{struct{ *Opaque }{&Opaque{cents: 42}}, "is an opaque"},
 	} {
 		got := fmt.Sprint(marshalError(tt.data))
 		if !strings.Contains(got, tt.want) || strings.Contains(got, "secret") {
@@ -107,7 +100,7 @@ func TestMessagesNameTheFieldAndTheWayOut(t *testing.T) {
 
 func TestSoundTypeCostsNoAllocation(t *testing.T) {
 	data := reflect.ValueOf(Tree{Children: []*Tree{{Value: 42}}})
-	if got := testing.AllocsPerRun(10, func() { _ = losses(data) }); got != 0 {
+	if got := testing.AllocsPerRun(10, func() { _, _ = examine(data) }); got != 0 {
 		t.Errorf("got %v allocations, want none, because each publish pays for them", got)
 	}
 }
@@ -121,7 +114,7 @@ func BenchmarkChecks(b *testing.B) {
 	for name, data := range map[string]any{"struct": Amount{42}, "document": document} {
 		b.Run(name+"/check", func(b *testing.B) {
 			for b.Loop() {
-				_ = losses(reflect.ValueOf(data))
+				_, _ = examine(reflect.ValueOf(data))
 			}
 		})
 		b.Run(name+"/encode", func(b *testing.B) {

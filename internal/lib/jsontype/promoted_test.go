@@ -42,6 +42,24 @@ func (*ownGeneric[T]) UnmarshalJSON([]byte) error       { return nil }
 func (ownText) MarshalText() ([]byte, error)            { return []byte("1"), nil }
 func (*ownText) UnmarshalText([]byte) error             { return nil }
 
+// filled returns a value of t without nil pointers or empty slices.
+func filled(t reflect.Type) reflect.Value {
+	v := reflect.New(t).Elem()
+	switch t.Kind() {
+	case reflect.Pointer:
+		return filled(t.Elem()).Addr()
+	case reflect.Slice:
+		v.Set(reflect.Append(v, filled(t.Elem())))
+	case reflect.Struct:
+		for _, field := range v.Fields() {
+			if field.CanSet() {
+				field.Set(filled(field.Type()))
+			}
+		}
+	}
+	return v
+}
+
 func TestPromotedMarshalerThatReplacesFields(t *testing.T) {
 	for name, c := range map[string]struct {
 		data reflect.Type
@@ -91,7 +109,7 @@ func TestPromotedMarshalerThatReplacesFields(t *testing.T) {
 		}](), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for way, err := range map[string]error{"encoding": Encoding(c.data), "decoding": Decoding(c.data)} {
+			for way, err := range map[string]error{"encoding": marshalError(filled(c.data).Interface()), "decoding": Decoding(c.data)} {
 				got := ""
 				if err != nil {
 					got, _, _ = strings.Cut(err.Error(), " is embedded")
@@ -112,7 +130,6 @@ func TestValueWithAPromotedMarshalerIsRefused(t *testing.T) {
 	for _, data := range []reflect.Value{
 		reflect.ValueOf(stamped{Cents: 42}),
 		reflect.ValueOf(map[string]any{"paid": stamped{Cents: 42}}),
-		reflect.ValueOf(ownPointerMethods{Cents: 42}), // A value has only the promoted MarshalText.
 		reflect.ValueOf([]json.Marshaler{stamped{Cents: 42}}),
 		reflect.ValueOf(cycle{cycle: nil}),
 	} {

@@ -22,8 +22,8 @@ func search(v reflect.Value, fields func(reflect.Value) []Field, inspect inspect
 			return false
 		}
 		defects, descend := inspect(v)
-		found = slices.Clone(defects)
-		ended = found != nil || depth > maxDepth
+		found = defects
+		ended = len(found) > 0 || depth > maxDepth
 		switch kind := v.Kind(); {
 		case ended || !descend:
 		case kind == reflect.Pointer || kind == reflect.Interface:
@@ -52,13 +52,4 @@ func search(v reflect.Value, fields func(reflect.Value) []Field, inspect inspect
 }
 
 // storedFields returns the fields of the struct v that encoding/json stores.
-func storedFields(v reflect.Value) []Field { return checkOfValue(v).stored }
-
-func checkOfValue(v reflect.Value) *check { return checkOf(useOf(v)) }
-
-func useOf(v reflect.Value) use {
-	if v.CanAddr() {
-		return use{v.Type(), encodeAddressable}
-	}
-	return use{v.Type(), encode}
-}
+func storedFields(v reflect.Value) []Field { return checkOf(v.Type()).stored }

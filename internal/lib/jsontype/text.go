@@ -47,10 +47,10 @@ func replacementsIn(text []byte) (found replacements) {
 func (r replacements) cause(v reflect.Value) []defect {
 	return search(v, storedFields, func(part reflect.Value) (found []defect, descend bool) {
 		switch {
-		case useOf(part).hasMethod():
+		case checkOf(part.Type()).hasMethod:
 			return r.causeBehindMethod(part), false
 		case part.Kind() == reflect.String && !utf8.ValidString(part.String()):
-			return []defect{{"", part.Type(), invalidText}}, false
+			return []defect{{t: part.Type(), fault: invalidText}}, false
 		case part.Kind() == reflect.Map:
 			return keyDefect(part, r.cause), true
 		}
@@ -69,7 +69,7 @@ func (r replacements) causeBehindMethod(v reflect.Value) []defect {
 	var inspect inspector
 	inspect = func(part reflect.Value) (found []defect, descend bool) {
 		if r.cameFrom(part) {
-			return []defect{{"", part.Type(), invalidText}}, false
+			return []defect{{t: part.Type(), fault: invalidText}}, false
 		}
 		switch part.Kind() {
 		case reflect.Pointer: // A linked list has cycles.
@@ -104,17 +104,19 @@ func (r replacements) contain(text string) bool {
 
 // marshalledText returns the output of the text marshaler of v, or "" if there is none.
 func marshalledText(v reflect.Value) string {
-	if v.CanAddr() {
-		v = v.Addr()
-	}
 	if !v.CanInterface() {
 		return ""
 	}
-	// The encoder may never have called this method, for instance for a nil pointer. A panic or an
-	// error therefore means that there is no text.
+	if !v.CanAddr() {
+		addressable := reflect.New(v.Type()).Elem()
+		addressable.Set(v)
+		v = addressable
+	}
+	// The encoder may never have called this method, for instance for an omitted field. A panic or
+	// an error therefore means that there is no text.
 	defer func() { _ = recover() }()
 	var text []byte
-	switch m := v.Interface().(type) {
+	switch m := v.Addr().Interface().(type) {
 	case encoding.TextMarshaler:
 		text, _ = m.MarshalText()
 	case encoding.TextAppender:
@@ -127,7 +129,7 @@ func marshalledText(v reflect.Value) string {
 func keyDefect(m reflect.Value, cause func(key reflect.Value) []defect) []defect {
 	for key := range m.Seq() {
 		if cause(key) != nil {
-			return []defect{{"", m.Type(), invalidKey}}
+			return []defect{{t: m.Type(), fault: invalidKey}}
 		}
 	}
 	return nil

@@ -25,7 +25,8 @@ type (
 	queue           struct{ items *list.List }
 	bytesAsText     []byte
 	// output is its own JSON, and fails if it is empty.
-	output string
+	output        string
+	pointerOutput struct{ text output }
 	// binaryID has invalid UTF-8, but encodes it safely.
 	binaryID struct {
 		raw  string
@@ -61,6 +62,8 @@ func (o output) MarshalJSON() ([]byte, error) {
 	}
 	return []byte(o), nil
 }
+
+func (p *pointerOutput) MarshalJSON() ([]byte, error) { return p.text.MarshalJSON() }
 
 // holders returns text in each kind of place from which it reaches the JSON.
 func holders(text string) []sample {
@@ -115,6 +118,14 @@ func TestOnlyInvalidTextIsRefused(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestTextOfAMarshalerWithAPointerReceiverIsChecked(t *testing.T) {
+	for _, s := range family([]sample{leaf(reverse("\xff"), "")}) {
+		if err := marshalError(s.value.Interface()); !strings.Contains(fmt.Sprint(err), "not valid UTF-8") {
+			t.Fatalf("%s: got %v, want a refusal of the invalid text", s.name, err)
+		}
+	}
 }
 
 func TestRefusalOfTextNamesItsField(t *testing.T) {
@@ -177,6 +188,8 @@ func TestErrorsQuoteNoValue(t *testing.T) {
 		{json.Number(marker), "(json.Number) is not a number"},
 		{output(marker), "the output of jsontype.output is not JSON"},
 		{output(`{"` + marker + `": "\` + marker + `"}`), "the output of jsontype.output is not JSON"},
+		{pointerOutput{marker}, "the output of jsontype.pointerOutput is not JSON"},
+		{pointerOutput{}, "the marshaler's own text"},
 		{json.RawMessage(marker), "is not JSON"},
 		{output(""), "the marshaler's own text"},
 		{make(chan int), "chan int"},

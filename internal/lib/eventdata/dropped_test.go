@@ -3,6 +3,7 @@ package eventdata_test
 import (
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -155,12 +156,46 @@ func TestARenameNeedsEqualNumbers(t *testing.T) {
 func TestARenameNamesOnlyWhatIsPlainlyAField(t *testing.T) {
 	t.Parallel()
 	for data, want := range map[string]string{
-		`{"order": 1, "amount_v2": 1}`:        "member amount_v2 would",
-		`{"order": 1, "jane@example.org": 1}`: "member * would",
-		`{"order": 1, "cus_4711": 1}`:         "member * would",
-		`{"jane": 1, "joe": 2}`:               "member * would",
+		`{"order": 1, "amount_v2": 1}`:                                   "member amount_v2 would",
+		`{"order": 1, "jane@example.org": 1}`:                            "member * would",
+		`{"order": 1, "cus_4711": 1}`:                                    "member * would",
+		`{"order": 1, "amount": 1, "children": [{"jane": 1, "joe": 2}]}`: "member * would",
 	} {
-		wantError(t, data, read[Payment](t, 1, data), want)
+		wantError(t, data, read[tree](t, 1, data), want)
+	}
+}
+
+func TestAStructThatHidesItsDataFailsOnlyForData(t *testing.T) {
+	t.Parallel()
+	type Money struct{ cents int }
+	for _, place := range []struct {
+		read       reader
+		data, path string
+	}{
+		{read[with[Money]], `{"ID": 1, "Field": %s}`, "Field"},
+		{read[with[*Money]], `{"ID": 1, "Field": %s}`, "Field"},
+		{read[with[struct{ Money }]], `{"ID": 1, "Field": %s}`, "Field"},
+		{read[with[*url.URL]], `{"Field": {"Host": "a", "User": %s}}`, "Field.User"},
+		{read[struct{ Money }], `%s`, "the data"},
+		{read[[]Money], `[{}, %s]`, "[1]"},
+		{read[map[string][]*Money], `{"jane": [%s]}`, "*[0]"},
+	} {
+		for object, want := range map[string]string{`{}`: "", `null`: "", `{"cents": 4200}`: "): " + place.path + " ("} {
+			data := fmt.Sprintf(place.data, object)
+			wantError(t, data, place.read(t, 1, data), want)
+		}
+	}
+	_ = Money{}.cents
+}
+
+func TestAnInterfaceFailsOnlyForData(t *testing.T) {
+	t.Parallel()
+	for data, want := range map[string]string{
+		`{"ID": 1}`:                "",
+		`{"ID": 1, "Field": null}`: "",
+		`{"ID": 1, "Field": "a"}`:  "Field is a string that does not fit error",
+	} {
+		wantError(t, data, read[with[error]](t, 1, data), want)
 	}
 }
 
