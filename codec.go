@@ -50,7 +50,8 @@ type Codec[T any] struct {
 //
 //	type orderPaidV1 pb.OrderPaid
 //
-//	outbox.LiftFrom(1, func(old *orderPaidV1) *pb.OrderPaid { return (*pb.OrderPaid)(old) })
+//	outbox.Version(2),
+//	outbox.LiftFrom(1, func(old *orderPaidV1) *pb.OrderPaid { return (*pb.OrderPaid)(old) }),
 //
 // If the message has a oneof, lift from a struct of your own that matches the stored JSON.
 //

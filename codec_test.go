@@ -30,7 +30,7 @@ var moneyCodec = Codec[money]{
 }
 
 // paidInCents has a plain struct as version 1, and money in whole euros as version 2.
-var paidInCents = Define[money]("OrderPlaced", "order",
+var paidInCents = Define[money]("OrderPlaced", "order", Version(3),
 	LiftFrom(1, func(t total1) money { return money{t.Cents / 100} }),
 	LiftFrom(2, func(euros money) money { return money{100 * euros.cents} }),
 ).WithCodec(moneyCodec).WithAggregateLock()

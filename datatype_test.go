@@ -68,9 +68,9 @@ func waysToDecode[T any]() map[string]subscription {
 	}
 	into := LiftFrom(1, toZero[int, T])
 	from := LiftFrom(2, toZero[T, int])
-	ways["before a lift"] = subscriptionsOf(Define[int]("Paid", "order", from), nil, nil, ignore[int])["Subscribe"]
-	ways["between lifts"] = subscriptionsOf(Define[int]("Paid", "order", into, from), nil, nil, ignore[int])["SubscribeTx"]
-	ways["after a lift"] = subscriptionsOf(Define[T]("Paid", "order", into), nil, nil, ignore[T])["Subscribe"]
+	ways["before a lift"] = subscriptionsOf(Define[int]("Paid", "order", Version(3), from), nil, nil, ignore[int])["Subscribe"]
+	ways["between lifts"] = subscriptionsOf(Define[int]("Paid", "order", Version(3), into, from), nil, nil, ignore[int])["SubscribeTx"]
+	ways["after a lift"] = subscriptionsOf(Define[T]("Paid", "order", Version(2), into), nil, nil, ignore[T])["Subscribe"]
 	return ways
 }
 
@@ -120,7 +120,7 @@ func TestEverySubscriptionAcceptsATypeWhoseValuesCanBeWhole(t *testing.T) {
 func TestLiftCallsAMarshalerWithAPointerReceiver(t *testing.T) {
 	t.Parallel()
 	type exact struct{ Total big.Int }
-	paid := Define[exact]("Paid", "order", LiftFrom(1, func(cents int64) exact { return exact{*big.NewInt(cents)} }))
+	paid := Define[exact]("Paid", "order", Version(2), LiftFrom(1, func(cents int64) exact { return exact{*big.NewInt(cents)} }))
 	got, err := paid.Decode(&Event{Version: 1, Data: json.RawMessage(`4200`)})
 	if err != nil || got.Total.Int64() != 4200 {
 		t.Errorf("got %s and %v, want 4200", &got.Total, err)
@@ -177,7 +177,7 @@ func errorOf[T any](_ T, err error) error { return err }
 
 func TestLiftFailsIfItsResultWouldBeLost(t *testing.T) {
 	t.Parallel()
-	paid := Define[[]any]("Paid", "order", LiftFrom(1, func(cents int) []any { return []any{money{cents}} }))
+	paid := Define[[]any]("Paid", "order", Version(2), LiftFrom(1, func(cents int) []any { return []any{money{cents}} }))
 	got, err := paid.Decode(&Event{Version: 1, Data: json.RawMessage(`4200`)})
 	if !strings.Contains(fmt.Sprint(err), "lift data of version 1: [] (outbox.money) is stored as {}") {
 		t.Errorf("got %v and %v, want an error instead of an amount of 0", got, err)
@@ -186,7 +186,7 @@ func TestLiftFailsIfItsResultWouldBeLost(t *testing.T) {
 
 func TestLiftFailsIfItsResultWouldBeAltered(t *testing.T) {
 	t.Parallel()
-	named := Define[string]("Named", "order", LiftFrom(1, func(name string) string { return name[:2] }))
+	named := Define[string]("Named", "order", Version(2), LiftFrom(1, func(name string) string { return name[:2] }))
 	got, err := named.Decode(&Event{Version: 1, Data: json.RawMessage(`"Müller"`)})
 	if !strings.Contains(fmt.Sprint(err), "string is not valid UTF-8") {
 		t.Errorf("got %q and %v, want an error instead of half a character", got, err)

@@ -27,42 +27,32 @@ import (
 //	err = OrderPlaced.Subscribe(worker, "receipts", sendReceipt)
 type Definition[T any] struct {
 	eventType, aggregateType string
+	version                  int
 	lifts                    []Lift
 	lockAggregate            bool
 	codec                    publish.Encoder // a *codec[T], or nil for encoding/json
 }
 
-// Define defines an event type whose data is a T. The data has version 1, unless you pass lifts,
-// which convert older versions of the data (see [LiftFrom]). It then has the version that the last
-// lift produces.
+// Define defines an event type whose data is a T. The data has version 1, unless you state another
+// with [Version]. Lifts convert older versions of the data to that one (see [LiftFrom]).
 //
 // The name eventType must be unique in the outbox, across all aggregate types and services. So
 // write "OrderCancelled" instead of "Cancelled". An event of that name and of another aggregate
 // type fails with [ErrDecode], unless package inbox has received it.
 //
 // Define panics if a name is empty or invalid, or if the lifts do not form a chain of consecutive
-// versions that ends in T.
-func Define[T any](eventType, aggregateType string, lifts ...Lift) *Definition[T] {
+// versions that ends in T and in the stated version.
+func Define[T any](eventType, aggregateType string, options ...DefineOption) *Definition[T] {
+	d := &Definition[T]{eventType: eventType, aggregateType: aggregateType, version: 1}
 	err := errors.Join(
 		prefixError("event type", validate.Type(eventType)),
 		prefixError("aggregate type", validate.Type(aggregateType)),
+		d.setVersions(options),
 	)
-	for i, l := range lifts {
-		next := reflect.TypeFor[T]()
-		if i+1 < len(lifts) {
-			next = lifts[i+1].from
-		}
-		if l.version != lifts[0].version+i || l.version < 1 {
-			err = errors.Join(err, fmt.Errorf("lift %d is from version %d: give them in order, without gaps", i+1, l.version))
-		}
-		if l.to != next {
-			err = errors.Join(err, fmt.Errorf("the lift from version %d makes a %s, but version %d is a %s", l.version, l.to, l.version+1, next))
-		}
-	}
 	if err != nil {
 		panic(fmt.Sprintf("outbox: define %q: %v", eventType, err))
 	}
-	return &Definition[T]{eventType: eventType, aggregateType: aggregateType, lifts: lifts}
+	return d
 }
 
 // WithAggregateLock returns a copy of d whose messages have [Message.LockAggregate] set:
@@ -88,12 +78,7 @@ func (d *Definition[T]) Type() string { return d.eventType }
 func (d *Definition[T]) AggregateType() string { return d.aggregateType }
 
 // Version returns the newest version of the data, which [Definition.Message] publishes.
-func (d *Definition[T]) Version() int {
-	if n := len(d.lifts); n > 0 {
-		return d.lifts[n-1].version + 1
-	}
-	return 1
-}
+func (d *Definition[T]) Version() int { return d.version }
 
 // DataTypes maps each known version to the Go type of its data. Package catalogue uses it to
 // describe the event type. A version that uses a [Codec] has the type json.RawMessage, because its

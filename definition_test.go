@@ -32,9 +32,9 @@ var (
 	liftNet = LiftFrom(2, func(t total2) total3 { return total3{t.Amount, t.Currency} })
 
 	placed1 = Define[total1]("OrderPlaced", "order")
-	placed2 = Define[total2]("OrderPlaced", "order", liftCents)
-	placed3 = Define[total3]("OrderPlaced", "order", liftCents, liftNet)
-	later3  = Define[total3]("OrderPlaced", "order", liftNet)
+	placed2 = Define[total2]("OrderPlaced", "order", Version(2), liftCents)
+	placed3 = Define[total3]("OrderPlaced", "order", Version(3), liftCents, liftNet)
+	later3  = Define[total3]("OrderPlaced", "order", Version(3), liftNet)
 )
 
 // TestDefinition publishes events in three versions, as three builds of a service would. The
@@ -141,6 +141,22 @@ func TestDefinitionOfAnotherVersion(t *testing.T) {
 	}
 }
 
+func TestDeletingLiftsKeepsTheVersion(t *testing.T) {
+	t.Parallel()
+	lifts := []Lift{liftCents, liftNet}
+	for deleted := range len(lifts) + 1 {
+		publisher := Define[total3]("OrderPlaced", "order", append([]DefineOption{Version(3)}, lifts[deleted:]...)...)
+		expect.Equal(t, "the published version", publisher.Message(7, total3{}).Version, 3)
+		expect.Equal(t, "the number of known versions", len(publisher.DataTypes()), 3-deleted)
+		for version := 1; version <= 4; version++ {
+			_, err := publisher.Decode(&Event{Version: version, Data: []byte(`{"Cents": 1, "Amount": "1", "Net": "1", "Currency": "EUR"}`)})
+			if known := deleted < version && version <= 3; known != (err == nil) {
+				t.Errorf("without %d lifts, version %d: got the error %v, want one: %t", deleted, version, err, !known)
+			}
+		}
+	}
+}
+
 var errQuoted = errors.New("rejected")
 
 // quoting is a string whose marshaler quotes it in an error.
@@ -151,8 +167,8 @@ func (q *quoting) UnmarshalText([]byte) error  { return nil }
 
 func TestErrorsOfCodecsAndLiftsQuoteNoData(t *testing.T) {
 	t.Parallel()
-	toValue := Define[quoting]("Paid", "order", LiftFrom(1, func(s string) quoting { return quoting{s} }))
-	toKey := Define[map[quoting]int]("Paid", "order", LiftFrom(1, func(s string) map[quoting]int { return map[quoting]int{{s}: 1} }))
+	toValue := Define[quoting]("Paid", "order", Version(2), LiftFrom(1, func(s string) quoting { return quoting{s} }))
+	toKey := Define[map[quoting]int]("Paid", "order", Version(2), LiftFrom(1, func(s string) map[quoting]int { return map[quoting]int{{s}: 1} }))
 	coded := toValue.WithCodec(Codec[quoting]{
 		Marshal:   quoting.MarshalText,
 		Unmarshal: func(text []byte) (quoting, error) { return quoting{}, fmt.Errorf("%w: %s", errQuoted, text) },
@@ -179,6 +195,11 @@ func TestDefineRefuses(t *testing.T) {
 		"the aggregate type is empty":                             func() { Define[total1]("OrderPlaced", "") },
 		"lift 2 is from version 1: give":                          func() { Define[total3]("OrderPlaced", "order", liftNet, liftCents) },
 		"makes a outbox.total2, but version 2 is a outbox.total3": func() { Define[total3]("OrderPlaced", "order", liftCents) },
+		"states no version: add outbox.Version(3)":                func() { Define[total3]("OrderPlaced", "order", liftCents, liftNet) },
+		"states version 2, but its lifts lead to version 3":       func() { Define[total3]("OrderPlaced", "order", Version(2), liftNet) },
+		"states version 3, but its lifts lead to version 2":       func() { Define[total2]("OrderPlaced", "order", liftCents, Version(3)) },
+		"states the versions [0]":                                 func() { Define[total1]("OrderPlaced", "order", Version(0)) },
+		"states the versions [2 3]":                               func() { Define[total1]("OrderPlaced", "order", Version(2), Version(3)) },
 	} {
 		func() {
 			defer func() {

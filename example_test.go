@@ -219,7 +219,7 @@ func ExampleSchedule() {
 func ExampleLiftFrom() {
 	type OrderV1 struct{ Euros int }
 	type Order struct{ Cents int }
-	orderPlaced := outbox.Define[Order]("OrderPlaced", "order",
+	orderPlaced := outbox.Define[Order]("OrderPlaced", "order", outbox.Version(2),
 		outbox.LiftFrom(1, func(old OrderV1) Order { return Order{Cents: 100 * old.Euros} }))
 
 	order, err := orderPlaced.Decode(&outbox.Event{Version: 1, Data: []byte(`{"Euros": 42}`)})

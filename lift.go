@@ -14,20 +14,30 @@ import (
 	"github.com/outbox/outbox/internal/publish"
 )
 
-// Lift converts event data from one version to the next, which is also known as upcasting. Create
-// one with [LiftFrom].
-type Lift struct {
-	version  int
+// DefineOption describes the versions of a definition's data. Create one with [Version] or
+// [LiftFrom], and pass it to [Define].
+type DefineOption struct {
+	version int
+	// The other fields are set only for a lift.
 	from, to reflect.Type
 	// handler returns a handler that converts an event's data and passes the event on to next. own
 	// is the definition's codec.
 	handler func(own publish.Encoder, next Handler) Handler
 }
 
+// Lift is the option that converts data from one version to the next, which is also known as
+// upcasting.
+type Lift = DefineOption
+
+// Version states the version of the data that a definition publishes, and that its handlers get. It
+// defaults to 1. Keep this option when you delete the last lift, or subscribers would take the new
+// data for version 1.
+func Version(version int) DefineOption { return DefineOption{version: version} }
+
 // LiftFrom returns a [Lift] that converts data from version to version+1. Handlers then see only
 // the newest type, even for events that were stored before a deploy:
 //
-//	var OrderPlaced = outbox.Define[Order]("OrderPlaced", "order",
+//	var OrderPlaced = outbox.Define[Order]("OrderPlaced", "order", outbox.Version(2),
 //		outbox.LiftFrom(1, func(o OrderV1) Order {
 //			return Order{Total: o.Amount, Currency: "EUR"}
 //		}))
@@ -57,6 +67,43 @@ func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 		to:      reflect.TypeFor[New](),
 		handler: handler,
 	}
+}
+
+// setVersions applies the options of [Define].
+func (d *Definition[T]) setVersions(options []DefineOption) (err error) {
+	var stated []int
+	for _, option := range options {
+		if option.handler == nil {
+			stated = append(stated, option.version)
+		} else {
+			d.lifts = append(d.lifts, option)
+		}
+	}
+	for i, l := range d.lifts {
+		next := reflect.TypeFor[T]()
+		if i+1 < len(d.lifts) {
+			next = d.lifts[i+1].from
+		}
+		if l.version != d.lifts[0].version+i || l.version < 1 {
+			err = errors.Join(err, fmt.Errorf("lift %d is from version %d: give them in order, without gaps", i+1, l.version))
+		}
+		if l.to != next {
+			err = errors.Join(err, fmt.Errorf("the lift from version %d makes a %s, but version %d is a %s", l.version, l.to, l.version+1, next))
+		}
+		d.version = l.version + 1
+	}
+	switch {
+	case err != nil || stated == nil && d.lifts == nil:
+		return err
+	case stated == nil:
+		return fmt.Errorf("it has lifts, but states no version: add outbox.Version(%d) before the first lift", d.version)
+	case len(stated) > 1 || stated[0] < 1:
+		return fmt.Errorf("it states the versions %v: give one outbox.Version, of 1 or more", stated)
+	case d.lifts != nil && stated[0] != d.version:
+		return fmt.Errorf("it states version %d, but its lifts lead to version %d", stated[0], d.version)
+	}
+	d.version = stated[0]
+	return nil
 }
 
 // withoutMarshalerText redacts an error of encoding a lift's result if a codec or a marshaler has

@@ -29,11 +29,11 @@ type (
 var (
 	lift   = outbox.LiftFrom(1, func(order1) order2 { return order2{} })
 	placed = define[order1]()
-	lifted = define[order2](lift)
+	lifted = define[order2](outbox.Version(2), lift)
 )
 
-func define[T any](lifts ...outbox.Lift) Definition {
-	return outbox.Define[T]("OrderPlaced", "order", lifts...)
+func define[T any](options ...outbox.DefineOption) Definition {
+	return outbox.Define[T]("OrderPlaced", "order", options...)
 }
 
 func describe(t *testing.T, definitions ...Definition) *Document {
@@ -77,7 +77,7 @@ func TestCheck(t *testing.T) {
 			notes: "OrderPlaced has version 2: deploy its subscribers before its publishers. Those that know only version 1 retry the new events, and eventually give up",
 		},
 		{
-			name: "an old version that is no longer lifted", before: []Definition{lifted}, after: []Definition{define[order2](outbox.LiftFrom(2, func(v2) order2 { return order2{} }))},
+			name: "an old version that is no longer lifted", before: []Definition{lifted}, after: []Definition{define[order2](outbox.Version(3), outbox.LiftFrom(2, func(v2) order2 { return order2{} }))},
 			notes: "OrderPlaced has version 3: deploy its subscribers before its publishers. Those that know only version 2 retry the new events, and eventually give up\n" +
 				"OrderPlaced no longer lifts version 1: make sure that no event of it is left, also in archives",
 		},
@@ -89,7 +89,7 @@ func TestCheck(t *testing.T) {
 			notes: "OrderPlaced, version 1: note is gone. It could be missing before",
 		},
 		{
-			name: "a lift that reads less, and more loosely", before: []Definition{placed}, after: []Definition{define[order2](outbox.LiftFrom(1, func(struct {
+			name: "a lift that reads less, and more loosely", before: []Definition{placed}, after: []Definition{define[order2](outbox.Version(2), outbox.LiftFrom(1, func(struct {
 				Total float64           `json:"total"`
 				Items []json.RawMessage `json:"items"`
 			},
@@ -99,7 +99,7 @@ func TestCheck(t *testing.T) {
 			notes: "OrderPlaced has version 2: deploy its subscribers before its publishers. Those that know only version 1 retry the new events, and eventually give up",
 		},
 		{
-			name: "a lift that reads what is not there", before: []Definition{lifted}, after: []Definition{define[order2](outbox.LiftFrom(1, func(struct {
+			name: "a lift that reads what is not there", before: []Definition{lifted}, after: []Definition{define[order2](outbox.Version(2), outbox.LiftFrom(1, func(struct {
 				Total int   `json:"total"`
 				Taxes []int `json:"taxes"`
 			},
@@ -142,7 +142,7 @@ func TestCheck(t *testing.T) {
 			breaks: "OrderPlaced, version 1: the data was object, and is list of object",
 		},
 		{
-			name: "a new version without a lift", before: []Definition{lifted}, after: []Definition{define[order2](outbox.LiftFrom(3, func(v2) order2 { return order2{} }))},
+			name: "a new version without a lift", before: []Definition{lifted}, after: []Definition{define[order2](outbox.Version(4), outbox.LiftFrom(3, func(v2) order2 { return order2{} }))},
 			breaks: "OrderPlaced has version 4, and nothing lifts version 2: undelivered events of that version would fail. Add outbox.LiftFrom(2, …)",
 			notes:  "OrderPlaced no longer lifts version 1: make sure that no event of it is left, also in archives",
 		},
@@ -151,7 +151,7 @@ func TestCheck(t *testing.T) {
 			breaks: "OrderPlaced went back from version 2 to 1: nothing could read the stored events of version 2",
 		},
 		{
-			name: "a lift that cannot read what is stored", before: []Definition{placed}, after: []Definition{define[order2](outbox.LiftFrom(1, func(v2) order2 { return order2{} }))},
+			name: "a lift that cannot read what is stored", before: []Definition{placed}, after: []Definition{define[order2](outbox.Version(2), outbox.LiftFrom(1, func(v2) order2 { return order2{} }))},
 			breaks: "OrderPlaced, version 1: total is integer in stored events, and the lift reads string",
 			notes: "OrderPlaced has version 2: deploy its subscribers before its publishers. Those that know only version 1 retry the new events, and eventually give up\n" +
 				"OrderPlaced, version 1: the lift knows currency, which stored events do not have",

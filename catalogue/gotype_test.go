@@ -128,7 +128,7 @@ func TestGoTypesOfVersions(t *testing.T) {
 }
 
 func liftedFrom[Old any]() Definition {
-	return define[order2](outbox.LiftFrom(1, func(Old) order2 { return order2{} }))
+	return define[order2](outbox.Version(2), outbox.LiftFrom(1, func(Old) order2 { return order2{} }))
 }
 
 func withCodec[T any]() Definition {

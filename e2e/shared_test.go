@@ -348,7 +348,7 @@ func TestWhatTurnsSharingOff(t *testing.T) {
 func TestDefinitionsShareTransactions(t *testing.T) {
 	t.Parallel()
 	paid := outbox.Define[struct{}]("Paid", "order")
-	refunded := outbox.Define[struct{}]("Refunded", "order", outbox.LiftFrom(1, func(int) struct{} { return struct{}{} }))
+	refunded := outbox.Define[struct{}]("Refunded", "order", outbox.Version(2), outbox.LiftFrom(1, func(int) struct{} { return struct{}{} }))
 	for name, subscribe := range map[string]func(*sharedLedger, *outbox.Worker){
 		"pgx": func(l *sharedLedger, w *outbox.Worker) {
 			pool := appPool(l.t, l.DB)

@@ -26,7 +26,7 @@ func subscribeEveryKind(w *outbox.Worker, db *outboxtest.DB, sqlDB *sql.DB) (sub
 	plain := func(context.Context, *outbox.Event, payment) error { return nil }
 	onPGX := func(context.Context, pgx.Tx, *outbox.Event, payment) error { return nil }
 	onSQL := func(context.Context, *sql.Tx, *outbox.Event, payment) error { return nil }
-	paid := outbox.Define[payment]("Paid", "order", outbox.LiftFrom(1, func(p payment) payment { return p }))
+	paid := outbox.Define[payment]("Paid", "order", outbox.Version(2), outbox.LiftFrom(1, func(p payment) payment { return p }))
 	once := outbox.WithMaxAttempts(1)
 	errs := []error{
 		w.Subscribe("Paid", "typed", outbox.Typed(plain), once),

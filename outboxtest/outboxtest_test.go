@@ -39,7 +39,7 @@ type order struct {
 type orderV1 struct{ Cents int }
 
 var (
-	placed  = outbox.Define[order]("OrderPlaced", "order", outbox.LiftFrom(1, func(o orderV1) order { return order{Total: o.Cents} }))
+	placed  = outbox.Define[order]("OrderPlaced", "order", outbox.Version(2), outbox.LiftFrom(1, func(o orderV1) order { return order{Total: o.Cents} }))
 	placed1 = outbox.Define[orderV1]("OrderPlaced", "order")
 	shipped = outbox.Define[string]("OrderShipped", "order")
 )

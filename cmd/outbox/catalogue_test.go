@@ -35,7 +35,7 @@ func catalogueFile(t *testing.T, definitions ...catalogue.Definition) (name stri
 func TestCatalogue(t *testing.T) {
 	t.Parallel()
 	paid1 := catalogueFile(t, outbox.Define[paid]("InvoicePaid", "invoice"))
-	paid2 := catalogueFile(t, outbox.Define[totals]("InvoicePaid", "invoice", outbox.LiftFrom(1, func(p paid) totals { return totals{p.Amount} })))
+	paid2 := catalogueFile(t, outbox.Define[totals]("InvoicePaid", "invoice", outbox.Version(2), outbox.LiftFrom(1, func(p paid) totals { return totals{p.Amount} })))
 	other := catalogueFile(t, outbox.Define[struct{ Amount string }]("InvoicePaid", "invoice"))
 
 	t.Run("of a file, without a database", func(t *testing.T) {

@@ -30,7 +30,7 @@ type Order struct {
 var OrderPlacedV1 = outbox.Define[OrderV1]("OrderPlaced", "order")
 
 // OrderPlaced publishes version 2, and handles versions 1 and 2.
-var OrderPlaced = outbox.Define[Order]("OrderPlaced", "order",
+var OrderPlaced = outbox.Define[Order]("OrderPlaced", "order", outbox.Version(2),
 	outbox.LiftFrom(1, func(old OrderV1) Order {
 		return Order{Cents: 100 * old.Euros, Currency: "EUR"}
 	}))

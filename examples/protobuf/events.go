@@ -13,8 +13,8 @@ import (
 var OrderPaid = defineProto[*pb.OrderPaid]("OrderPaid", "order")
 
 // defineProto is outbox.Define for any generated message.
-func defineProto[M proto.Message](eventType, aggregateType string, lifts ...outbox.Lift) *outbox.Definition[M] {
-	return outbox.Define[M](eventType, aggregateType, lifts...).WithCodec(outbox.Codec[M]{
+func defineProto[M proto.Message](eventType, aggregateType string, options ...outbox.DefineOption) *outbox.Definition[M] {
+	return outbox.Define[M](eventType, aggregateType, options...).WithCodec(outbox.Codec[M]{
 		Marshal: func(m M) ([]byte, error) {
 			// Write the names that the generated structs have in their json tags.
 			return protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)

@@ -108,7 +108,7 @@ func TestDecodingWithoutACodec(t *testing.T) {
 
 func TestLifts(t *testing.T) {
 	type plain struct{ Cents int64 }
-	paid := defineProto[*pb.OrderPaid]("OrderPaid", "order", outbox.LiftFrom(1, func(old plain) *pb.OrderPaid {
+	paid := defineProto[*pb.OrderPaid]("OrderPaid", "order", outbox.Version(2), outbox.LiftFrom(1, func(old plain) *pb.OrderPaid {
 		return pb.OrderPaid_builder{AmountMicros: proto.Int64(old.Cents * 10_000)}.Build()
 	}))
 	got, err := paid.Decode(&outbox.Event{Version: 1, Data: json.RawMessage(`{"Cents": 42}`)})
@@ -121,7 +121,7 @@ func TestLifts(t *testing.T) {
 			t.Errorf("got the panic %s, want a refusal, because encoding/json would misread the other message", refusal)
 		}
 	}()
-	defineProto[*pb.OrderPaid]("OrderPaid", "order", outbox.LiftFrom(1, func(*wrapperspb.Int64Value) *pb.OrderPaid { return nil }))
+	defineProto[*pb.OrderPaid]("OrderPaid", "order", outbox.Version(2), outbox.LiftFrom(1, func(*wrapperspb.Int64Value) *pb.OrderPaid { return nil }))
 }
 
 func TestPageShowsThisCode(t *testing.T) {

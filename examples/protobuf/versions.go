@@ -8,5 +8,5 @@ import (
 // refundV1 has the fields of pb.Refund. It is another type, so encoding/json decodes it.
 type refundV1 pb.Refund
 
-var OrderRefunded = defineProto[*pb.Refund]("OrderRefunded", "order",
+var OrderRefunded = defineProto[*pb.Refund]("OrderRefunded", "order", outbox.Version(2),
 	outbox.LiftFrom(1, func(old *refundV1) *pb.Refund { return (*pb.Refund)(old) }))

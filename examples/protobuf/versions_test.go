@@ -58,7 +58,7 @@ func (r *mixedRefundV1) UnmarshalJSON(text []byte) error {
 }
 
 func TestCodecThatWasAddedWithoutAVersion(t *testing.T) {
-	refunded := defineProto[*pb.Refund]("OrderRefunded", "order",
+	refunded := defineProto[*pb.Refund]("OrderRefunded", "order", outbox.Version(2),
 		outbox.LiftFrom(1, func(old *mixedRefundV1) *pb.Refund { return (*pb.Refund)(old) }))
 	for name, marshal := range map[string]func(proto.Message) ([]byte, error){
 		"encoding/json": func(m proto.Message) ([]byte, error) { return json.Marshal(m) },
@@ -84,7 +84,7 @@ func TestOneofFromBeforeTheCodec(t *testing.T) {
 	t.Run("fails in a copy of the message", func(t *testing.T) {
 		type payoutV1 pb.Payout
 		lift := outbox.LiftFrom(1, func(old *payoutV1) *pb.Payout { return (*pb.Payout)(old) })
-		got, err := defineProto[*pb.Payout]("PaidOut", "order", lift).Decode(stored)
+		got, err := defineProto[*pb.Payout]("PaidOut", "order", outbox.Version(2), lift).Decode(stored)
 		if err == nil || !strings.Contains(err.Error(), "is a protobuf oneof") {
 			t.Errorf("got %v and %v, want a refusal of the oneof", got, err)
 		}
@@ -97,7 +97,7 @@ func TestOneofFromBeforeTheCodec(t *testing.T) {
 		lift := outbox.LiftFrom(1, func(old payoutV1) *pb.Payout {
 			return &pb.Payout{OrderId: old.OrderID, Target: &pb.Payout_BankAccount{BankAccount: old.Target.BankAccount}}
 		})
-		got, err := defineProto[*pb.Payout]("PaidOut", "order", lift).Decode(stored)
+		got, err := defineProto[*pb.Payout]("PaidOut", "order", outbox.Version(2), lift).Decode(stored)
 		if err != nil || !proto.Equal(got, payout) {
 			t.Errorf("got %v and %v, want %v", got, err, payout)
 		}

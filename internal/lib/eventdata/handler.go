@@ -47,7 +47,7 @@ func (h *Handler[T]) Handle(ctx context.Context, e *event.Event) error {
 	}
 	if h.firstVersionOnly && e.Version > 1 {
 		return fmt.Errorf("%w: %s has version %d, but Typed reads %s only from version 1: "+
-			"subscribe through a definition with LiftFrom, or take a json.RawMessage and check Event.Version",
+			"subscribe through a definition with Version, or take a json.RawMessage and check Event.Version",
 			ErrDecode, e.Type, e.Version, reflect.TypeFor[T]())
 	}
 

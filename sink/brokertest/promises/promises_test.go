@@ -267,7 +267,7 @@ var promises = map[string]func(sc *scenario){
 	// Data
 
 	"old data is lifted": func(sc *scenario) {
-		sc.paid = outbox.Define[payment]("Paid", "order", outbox.LiftFrom(1, func(p payment) payment { return payment{100 * p.Amount} }))
+		sc.paid = outbox.Define[payment]("Paid", "order", outbox.Version(2), outbox.LiftFrom(1, func(p payment) payment { return payment{100 * p.Amount} }))
 		sc.run()
 		sc.holds(hasAmount(100*amount), withoutDefinition)
 	},
