@@ -48,9 +48,9 @@ type riverArgs struct {
 
 func (riverArgs) Kind() string { return "order_placed" }
 
-// riverOrder is an order as a job. Each event type is a kind.
+// riverOrder is an order as a job. Each event type is a kind. River writes and reads one type.
 type riverOrder struct {
-	order
+	placedOrder
 	eventType int
 }
 

@@ -33,6 +33,15 @@ const (
 	servicePool = 8
 )
 
+// placedOrder is what publishers write.
+type placedOrder struct {
+	order
+	Channel string `json:"channel"`
+	Source  string `json:"source"`
+}
+
+// order is the part that handlers read. As in most services, it lacks some members of the data, and
+// has a field that is zero.
 type order struct {
 	N     int         `json:"n"`
 	Lines []orderLine `json:"lines"`
@@ -43,18 +52,19 @@ type orderLine struct {
 	Title    string `json:"title"`
 	Quantity int    `json:"quantity"`
 	Cents    int    `json:"unit_cents"`
+	Discount int    `json:"discount"`
 	Currency string `json:"currency"`
 }
 
 var orderLines = sync.OnceValue(func() (lines []orderLine) {
 	for i := range 9 {
-		title := "Article of the series " + uuid.NewString()[:30]
-		lines = append(lines, orderLine{uuid.NewString(), title, i + 1, 1999 + 37*i, "EUR"})
+		title := "Article of the series " + uuid.NewString()[:13]
+		lines = append(lines, orderLine{uuid.NewString(), title, i + 1, 1999 + 37*i, 0, "EUR"})
 	}
 	return lines
 })
 
-func newOrder(n int) order { return order{n, orderLines()} }
+func newOrder(n int) placedOrder { return placedOrder{order{n, orderLines()}, "web", "checkout"} }
 
 // tinyData returns the data of the tiny event n.
 func tinyData(n int) string { return fmt.Sprintf("%018d", n) }
