@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"io"
 	"maps"
 	"slices"
@@ -146,6 +147,12 @@ func checkAsks(t *testing.T, args []string) {
 	expect.Equal(t, "changed with --yes", changed(db, before), true)
 }
 
+// overridableFlags lists the settings whose last value wins.
+var overridableFlags = strings.Fields(`help output connect-timeout pooled single once audit begin-now ordering
+	concurrency handler-timeout max-attempts next-run-within shutdown-grace retention webhook-format log-level
+	log-format console-actions console-payloads batch-size max-batch-size max-batch-bytes poll-interval
+	degraded-poll-interval durable-marks max-body`)
+
 func checkRepeats(t *testing.T, command, flag string) {
 	t.Helper()
 	name := command + " --" + flag
@@ -157,7 +164,7 @@ func checkRepeats(t *testing.T, command, flag string) {
 			code:   cli.ExitUsage,
 			stderr: "outbox: --" + flag + " takes one value, but got 2: keep one, or run the command once for each\n",
 		}
-		if slices.Contains(repeatableFlags, name) {
+		if slices.Contains(repeatableFlags, name) || slices.Contains(overridableFlags, flag) {
 			want = outcome{}
 		}
 		expect.Equal(t, name+" with two values", parseOnly(t, command, flag, values...), want)
@@ -192,9 +199,15 @@ func parseOnly(t *testing.T, command, flag string, values ...string) outcome {
 func TestRepeatsInEverySpelling(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{
-		"status -o json --output text", "status -ojson -otext", "dead retry --all --dry-run --dry-run=false",
+		"tail -n 1 --lines 2", "tail -n1 -n2", "dead retry --all --dry-run --dry-run=false",
 		"dead retry --all -y --yes=no", "--database-url=host=a status --database-url postgres://ann:sesame@b/c",
 	} {
 		execute(t, "", nil, strings.Fields(line)...).fails(t, cli.ExitUsage, "takes one value")
 	}
+}
+
+func TestLastValueOfASettingWins(t *testing.T) {
+	t.Parallel()
+	o := outboxOn(t, pgtest.Database(t), "events", "list", "-o", "wide", "--output", "json").succeeds(t)
+	expect.Equal(t, "the output is JSON", json.Valid([]byte(o.stdout)), true, o.stdout)
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"regexp"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -11,13 +12,18 @@ import (
 const repeatableAnnotation = "outbox_repeatable"
 
 // MarkRepeatable declares that the named flags keep every value, as string arrays do. Any other
-// flag takes one value, and a second, different one is a usage error.
+// flag takes one value.
 func MarkRepeatable(flags *pflag.FlagSet, names ...string) {
 	annotate(flags, repeatableAnnotation, names)
 }
 
-// checkRepeatedFlags rejects each flag that takes one value, and got different ones. It quotes none
-// of them, because a URL, a file name or an event's data can be secret.
+// scalarType matches the types of flags whose values nobody means as a list. A choice has the type
+// "a|b".
+var scalarType = regexp.MustCompile(`^(bool|number|duration|size)$|\|`)
+
+// checkRepeatedFlags rejects each flag that would drop a value, such as a second database or
+// filter. The last value of a scalar setting wins, so that a wrapper's default can be overridden.
+// The error quotes no value, because a URL, a file name or an event's data can be secret.
 func (a *App) checkRepeatedFlags(cmd *cobra.Command) error {
 	if cmd.DisableFlagParsing { // The arguments are a line that the shell wants to complete.
 		return nil
@@ -34,7 +40,9 @@ func (a *App) checkRepeatedFlags(cmd *cobra.Command) error {
 	})
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		_, repeatable := f.Annotations[repeatableAnnotation]
-		if !repeatable && f.Value.Type() != "stringArray" && len(given[f]) > 1 {
+		_, flagOnly := f.Annotations[FlagOnlyAnnotation]
+		lastWins := !flagOnly && scalarType.MatchString(f.Value.Type())
+		if !repeatable && !lastWins && f.Value.Type() != "stringArray" && len(given[f]) > 1 {
 			err = errors.Join(err, UsageErrorf("--%s takes one value, but got %d: keep one, or run the command once for each",
 				f.Name, len(given[f])))
 		}
