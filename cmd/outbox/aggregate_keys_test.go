@@ -36,26 +36,11 @@ func TestPublishTellsKeysFromUUIDs(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	digits := strings.ReplaceAll(invoice, "-", "")
-	for given, refused := range map[string]bool{
-		strings.ToUpper(invoice): false,
-		"a" + invoice + "7":      false,
-		digits:                   true,
-		"{" + invoice + "}":      true,
-		"urn:uuid:" + invoice:    true,
-	} {
+	for _, given := range []string{strings.ToUpper(invoice), "a" + invoice + "7", digits, "{" + invoice + "}", "urn:uuid:" + invoice} {
 		line := `{"aggregate_type": "order", "aggregate_id": "` + given + `", "type": "Paid", "data": {}}` + "\n"
-		for _, o := range []outcome{
-			outboxOn(t, db, "publish", "--aggregate-type", "order", "--aggregate-id", given, "--type", "Paid", "--data", "{}"),
-			execute(t, line+line, []string{"DATABASE_URL=" + db.URL}, "publish"),
-		} {
-			if (o.code != cli.ExitOK) != refused || strings.Contains(o.stderr, "can be a UUID or a key") != refused {
-				t.Errorf("%s: %+v", given, o)
-			}
-		}
-		want := 3
-		if refused {
-			want = 0
-		}
+		outboxOn(t, db, "publish", "--aggregate-type", "order", "--aggregate-id", given, "--type", "Paid", "--data", "{}").succeeds(t)
+		execute(t, line+line, []string{"DATABASE_URL=" + db.URL}, "publish").succeeds(t)
+		const want = 3
 		eventually(t, db, want, "SELECT count(*) FROM events.outbox")
 		if n := query[int](t, db, `WITH gone AS (DELETE FROM events.outbox RETURNING aggregate_id)
 			SELECT count(*) FROM gone WHERE aggregate_id = events.aggregate_id('order', $1::text)`, given); n != want {

@@ -46,17 +46,11 @@ func (d eventInput) message() (m outbox.Message, invalid []outbox.FieldError) {
 		}
 	}
 
-	// Validate is stricter than uuid.Parse, which accepts any two characters as the braces.
-	if uuid.Validate(d.AggregateID) != nil {
+	// As in Go and SQL, a UUID in any other form than the canonical one is a key.
+	m.AggregateID = event.AggregateID(d.AggregateType, d.AggregateID)
+	if !strings.EqualFold(d.AggregateID, m.AggregateID.String()) {
+		m.AggregateID = uuid.Nil
 		m.AggregateKey = d.AggregateID
-	} else {
-		m.AggregateID = uuid.MustParse(d.AggregateID)
-		// event.AggregateID hashes a UUID in braces or without dashes, like any other key. A wrong
-		// guess would split an aggregate in two, whose events have no order.
-		if !strings.EqualFold(d.AggregateID, m.AggregateID.String()) {
-			reject("aggregate_id", "can be a UUID or a key: write the UUID with dashes and without braces, "+
-				"or for the key the result of events.aggregate_id")
-		}
 	}
 	if d.Data == nil {
 		reject("data", "is missing (for an event without data, write null)")

@@ -127,7 +127,7 @@ func addMessageFlags(cmd *cobra.Command) func() (*outbox.Message, error) {
 	flags := cmd.Flags()
 	flags.StringVar(&d.AggregateType, "aggregate-type", "",
 		"the kind of entity that the event is about, such as invoice")
-	flags.StringVar(&d.AggregateID, "aggregate-id", "", "the entity's `KEY` or UUID")
+	flags.StringVar(&d.AggregateID, "aggregate-id", "", "the entity's `KEY`, or its UUID with dashes")
 	flags.StringVar(&d.EventType, "type", "", "the event type, such as InvoicePaid; --event-type is an alias")
 	flags.StringVar(&data, "data", "", "the data of the event, as `JSON`")
 	flags.Var(&version, "version", "the version of the data's format")
