@@ -14,6 +14,7 @@ import (
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
 	"github.com/outbox/outbox/internal/lib/input"
 	"github.com/outbox/outbox/internal/lib/redact"
+	"github.com/outbox/outbox/internal/lib/values"
 )
 
 // Passwords maps the console's user names to their passwords. The empty name holds the token, a
@@ -71,7 +72,7 @@ func parsePasswords(text []byte) (Passwords, error) {
 			return nil, fmt.Errorf("line %d is not UTF-8, which browsers send: save the file as UTF-8", n)
 		case !named && strings.ContainsAny(strings.TrimRight(password, "="), " \t,;="):
 			return nil, fmt.Errorf("line %d has no colon, and does not look like a token: write NAME:PASSWORD, or # before a comment", n)
-		case strings.ContainsAny(password[:1], `"'`), strings.Contains(password, " #"):
+		case values.Bare(password) != password, strings.Contains(password, " #"):
 			return nil, fmt.Errorf("line %d has quotes or a comment, which would be a part of the password: remove them", n)
 		}
 		list[name] = p

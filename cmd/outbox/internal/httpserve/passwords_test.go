@@ -52,6 +52,16 @@ func TestDoubtfulPasswordsAreRefused(t *testing.T) {
 	}
 }
 
+func TestGeneratedPasswordsAreAccepted(t *testing.T) {
+	t.Parallel()
+	for _, password := range []string{`'k3Zp9xQ!r`, `"k3Zp"9xQ!r`, "ab#cd;e=f,g", "c2VzYW1lMTIzNDU2Nw=="} {
+		p, err := parsePasswords([]byte("# \xe9quipe\nana:" + password))
+		if !p.admits("ana", password) {
+			t.Errorf("%s: got no login and the error %v, want a login", password, err)
+		}
+	}
+}
+
 func FuzzPeople(f *testing.F) {
 	f.Add([]byte("# a\nana: correct horse\n0123456789"))
 	f.Fuzz(func(t *testing.T, text []byte) {
