@@ -358,7 +358,7 @@ func TestWrongTracesVariables(t *testing.T) {
 		{"TRACES_SAMPLER=sesame", "unsupported sampler", true},
 		{"TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=sesame", "sampler argument: invalid number", true},
 		{"EXPORTER_OTLP_CERTIFICATE=/nonexistent/ca.pem", "a certificate is set", false},
-		{"EXPORTER_OTLP_INSECURE=false", "OTEL_EXPORTER_OTLP_INSECURE asks for TLS", false},
+		{"EXPORTER_OTLP_INSECURE=false EXPORTER_OTLP_HEADERS=key=sesame", "OTEL_EXPORTER_OTLP_INSECURE asks for TLS", false},
 		{"EXPORTER_OTLP_HEADERS=sesame", "parse headers: missing", true},
 		{"RESOURCE_ATTRIBUTES=sesame", "resource: missing value", true},
 	} {

@@ -104,12 +104,13 @@ func readConfig(environment map[string]string) config {
 	}
 
 	// With http://, the SDK sends plain text in spite of INSECURE=false, or of a certificate that it
-	// cannot read. "0", "no" and other unsupported values may ask for TLS too.
+	// cannot read. "0", "no" and other unsupported values may ask for TLS too. But false is also
+	// the default, which templates write out, so it counts only if the headers could expose a key.
 	allowsPlainText, _ := values.Bool(cmp.Or(insecure, "true"))
 	hasCertificate := otlp("CERTIFICATE")+otlp("CLIENT_CERTIFICATE")+otlp("CLIENT_KEY") != ""
 	switch {
 	case u.Scheme != "http":
-	case !allowsPlainText:
+	case !allowsPlainText && otlp("HEADERS") != "":
 		c.ignored = append(c.ignored, fmt.Errorf(
 			"no spans are exported, because OTEL_EXPORTER_OTLP_INSECURE asks for TLS, and %s begins with http://: write https://", endpointName))
 		return c
