@@ -63,7 +63,23 @@ func TestEraseFailsForAnUntidyName(t *testing.T) {
 	}
 }
 
-func TestEraseFailsForAnUnknownType(t *testing.T) {
+func TestEraseFailsIfTheDataIsUnderASimilarType(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	execSQL(t, db, "SELECT events.publish('customer', 1, 'Changed')")
+	outboxOn(t, db, "erase", "--yes", "--aggregate", "Customers/1").fails(t, cli.ExitFailure, `did you mean "customer/1"`)
+	o := outboxOn(t, db, "run", "--once", "--sink", "discard")
+	expect.MustEqual(t, "the worker's exit code", o.code, cli.ExitOK, o.stderr)
+	for _, name := range []string{"customers/1", "CUSTOMER/1", "custmoer/1"} {
+		outboxOn(t, db, "erase", "--yes", "--aggregate", name).fails(t, cli.ExitFailure, `did you mean "customer/1"`, "nothing was changed")
+	}
+	for _, name := range []string{"customers/2", "invoice/1"} {
+		o := outboxOn(t, db, "erase", "--yes", "--aggregate", name)
+		expect.Equal(t, name+": exit code", o.code, cli.ExitOK, o.stderr)
+	}
+}
+
+func TestEraseWarnsOfAnUnknownType(t *testing.T) {
 	t.Parallel()
 	const (
 		publish  = "SELECT events.publish('customer', 1, 'Changed')"
@@ -82,7 +98,6 @@ func TestEraseFailsForAnUnknownType(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			outboxOn(t, db, "erase", "--yes", "--aggregate", "customer/1").fails(t, cli.ExitFailure, `aggregate type "customer"`)
 			for _, step := range steps {
 				if line, isCommand := strings.CutPrefix(step, "outbox "); isCommand {
 					o := outboxOn(t, db, strings.Fields(line)...)
@@ -98,10 +113,14 @@ func TestEraseFailsForAnUnknownType(t *testing.T) {
 					return outboxOn(t, db, strings.Fields("erase --aggregate "+aggregate+" "+flags)...)
 				}
 				for _, unknown := range []string{"customers", "Customer", "custom", "%"} {
-					erase(unknown+"/1").fails(t, cli.ExitFailure, `no event has the aggregate type "`+unknown+`"`, "nothing was changed")
+					o := erase(unknown + "/2")
+					expect.Equal(t, unknown+": exit code", o.code, cli.ExitOK, o.stderr)
+					wantText(t, o.stderr, `no event has the aggregate type "`+unknown+`"`)
 				}
 				for _, absent := range []string{"customer/2", "customer/eu/2", "customer/" + invoice} {
-					wantText(t, erase(absent).succeeds(t).stdout, "found no data")
+					o := erase(absent).succeeds(t)
+					wantText(t, o.stdout, "found no data")
+					expect.Equal(t, absent+": warnings", o.stderr, "")
 				}
 			}
 			for range 2 {

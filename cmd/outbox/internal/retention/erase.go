@@ -47,8 +47,9 @@ events that they have queued.
 
 ` + eraseLimitations + `
 
-An aggregate without data is no error, so you can repeat an erasure. But the command exits with 1 if
-the database has no trace of the aggregate's type, which is then probably misspelt.
+An aggregate without data is no error, so you can repeat an erasure. The command warns if the
+database has no trace of the aggregate's type. It exits with 1 if the key then has data under a type
+that is spelt almost the same.
 
 It scans all tables of copies, and deletes in one transaction, so that no worker can copy a
 half-erased event. For a large aggregate, that takes seconds. If a table of copies rejects the
@@ -125,30 +126,46 @@ func (e *eraser) checkSpelling(ctx context.Context, conn *pgx.Conn) error {
 		parts[i] = values.Bare(string(input.Trim([]byte(part))))
 	}
 	tidy := strings.Join(parts, "/")
-	if tidy == e.aggregate || !e.findsNothing(ctx, conn) {
+	if tidy == e.aggregate || !findsNothing(ctx, conn, e.aggregate) {
 		return nil
 	}
 	return cli.UsageErrorf("found no data of %s, which has white space or quotes: did you mean %s?",
 		cli.Quote(e.aggregate), cli.Quote(tidy))
 }
 
-// checkType rejects an aggregate type of which the database has no trace, because "found no data"
-// would hide a misspelling.
+// checkType rejects an unknown aggregate type if the data is under a similar one, because "found no
+// data" would hide that it remains. Any other unknown type may be new, or archived.
 func (e *eraser) checkType(ctx context.Context, conn *pgx.Conn) error {
 	known, err := erase.KnowsType(ctx, conn, e.aggregate)
 	// A message that the inbox has refused can be about an aggregate of an unknown type.
-	if err != nil || known || !e.findsNothing(ctx, conn) {
+	if err != nil || known || !findsNothing(ctx, conn, e.aggregate) {
 		return err
 	}
-	aggregateType, _, _ := strings.Cut(e.aggregate, "/")
-	return fmt.Errorf("no event has the aggregate type %s, so check its spelling with `outbox events list --state all -o wide`",
-		cli.Quote(aggregateType))
+	given, key, _ := strings.Cut(e.aggregate, "/")
+	types, err := database.Queries(conn).EventTypes(ctx)
+	if err != nil {
+		return err
+	}
+	// No worker may have seen the type yet, so try the commonest spelling too.
+	candidates := []string{strings.TrimSuffix(strings.ToLower(given), "s")}
+	for _, t := range types {
+		candidates = append(candidates, t.AggregateTypes...)
+	}
+	for _, other := range candidates {
+		similar := words.EditDistance(strings.ToLower(given), strings.ToLower(other)) <= 1
+		if similar && !findsNothing(ctx, conn, other+"/"+key) {
+			return fmt.Errorf("no event has the aggregate type %s: did you mean %s?", cli.Quote(given), cli.Quote(other+"/"+key))
+		}
+	}
+	e.app.Warn(fmt.Sprintf("no event has the aggregate type %s, so check its spelling with `outbox events list --state all -o wide`",
+		cli.Quote(given)), nil)
+	return nil
 }
 
 // findsNothing reports whether a dry run succeeds, and finds no data. The erasure itself will
 // report any error.
-func (e *eraser) findsNothing(ctx context.Context, conn *pgx.Conn) bool {
-	found, err := admin.Erase(ctx, conn, e.aggregate, admin.EraseOptions{DryRun: true})
+func findsNothing(ctx context.Context, conn *pgx.Conn, aggregate string) bool {
+	found, err := admin.Erase(ctx, conn, aggregate, admin.EraseOptions{DryRun: true})
 	return err == nil && found.Rows() == 0
 }
 
