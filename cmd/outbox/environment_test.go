@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/outbox/outbox/cmd/outbox/internal/cli"
+	"github.com/outbox/outbox/internal/lab/testrig/expect"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 )
 
@@ -36,27 +37,46 @@ func TestValuesAsPeopleTypeThem(t *testing.T) {
 	}
 }
 
-func TestMisspeltVariables(t *testing.T) {
+func TestUnknownVariables(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
 	with := func(line string, variables ...string) outcome {
 		return execute(t, "", append(variables, "DATABASE_URL="+db.URL), strings.Fields(line)...)
 	}
-	for typed, meant := range map[string]string{
-		"OUTBOX_CONCURENCY": "CONCURRENCY", "OUTBOX_SNIK": "SINK", "OUTBOX_SINK_URL": "SINK", "outbox_group": "GROUP",
-		"OUTBOX_LOGLEVEL": "LOG_LEVEL", "OUTBOX_RETENTION_DAYS": "RETENTION", "OUTBOX_WEBHOOK_SECRETS": "WEBHOOK_SECRET",
-		"OUTBOX_SINK_TYPE": "SINK_TYPES", "OUTBOX_SINK_2": "SINK", "OUTBOX_CONSOLE_PASSWORD": "CONSOLE_PASSWORD_FILE",
+	const (
+		run     = "run --dry-run --sink http://127.0.0.1:1/"
+		archive = run + " --archive-at 04:00"
+		secret  = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+	)
+	// The default would expose or delete events, against the variable's value.
+	for _, c := range []struct{ line, variable, meant, cure string }{
+		{run, "OUTBOX_WEBHOOK_SECRETS=" + secret, "OUTBOX_WEBHOOK_SECRET", "--webhook-secret " + secret},
+		{run, "OUTBOX_WEBHOOK_KEY=" + secret, "OUTBOX_WEBHOOK_SECRET", "--sink-secret webhook=none"},
+		{run, "OUTBOX_SINK_TYPE=webhook=Paid", "OUTBOX_SINK_TYPES", "--sink-types webhook=*"},
+		{archive, "OUTBOX_RETENTION_DAYS=365", "OUTBOX_RETENTION", "--retention 30d"},
+		{"archive", "OUTBOX_RETENTION_PERIOD=1y", "OUTBOX_RETENTION", "--older-than 30d"},
+		{"archive", "OUTBOX_RETENTION_WEEKS=5", "OUTBOX_RETENTION", "--older-than 30d"},
 	} {
-		with("run --dry-run", "OUTBOX_SINK=discard", typed+"=sesame").
-			fails(t, cli.ExitUsage, typed+" sets nothing, but looks like OUTBOX_"+meant+":")
-
-		// These commands would not read the right name either.
-		with("status", typed+"=sesame").succeeds(t)
-		with("version", typed+"=sesame").succeeds(t)
+		name, _, _ := strings.Cut(c.variable, "=")
+		with(c.line, c.variable).fails(t, cli.ExitUsage, name+" sets nothing", "set "+c.meant)
+		for _, line := range []string{c.line + " " + c.cure, "run --dry-run --sink discard", "status"} {
+			o := with(line, c.variable)
+			expect.Equal(t, line+" with "+name+": exit code", o.code, cli.ExitOK, o.stderr)
+		}
 	}
-	with("archive", "OUTBOX_RETENTION_DAYS=365").fails(t, cli.ExitUsage, "looks like OUTBOX_RETENTION:")
-	with("archive --older-than 365d", "OUTBOX_RETENTION_DAYS=365").succeeds(t)
-	with("migrate up", "OUTBOX_DATABASE_URI=sesame").fails(t, cli.ExitUsage, "looks like OUTBOX_DATABASE_URL:")
+
+	// These belong to the service, to a Docker link, or to another command.
+	shared := strings.Fields(`OUTBOX_ENABLED=true OUTBOX_URL=x OUTBOX_DATABASE=shop OUTBOX_POLL_INTERVAL_MS=500
+		OUTBOX_RETENTION_DAYS=7 OUTBOX_SINK_TYPE=kafka OUTBOX_WEBHOOK_URL=x OUTBOX_SINK_NAME=/web/outbox-sink
+		OUTBOX_VERSION=v1 OUTBOX_TIMEOUT=5s OUTBOX_DRY_RUN=no OUTBOX_LIMIT=9 OUTBOX_FROM=nats://x OUTBOX_WEBHOOK_SECRET=` + secret)
+	for _, line := range []string{
+		archive, "run --once --sink discard", "migrate up", "migrate sql", "archive", "events list", "dead retry --all --yes",
+		"publish --aggregate-type a --aggregate-id 1 --type Paid --data 1",
+	} {
+		o := with(line, shared...)
+		expect.Equal(t, line+": exit code", o.code, cli.ExitOK, o.stderr)
+	}
+	with("archive", "OUTBOX_DRY_RUN=yes").fails(t, cli.ExitUsage, "works only as a flag")
 
 	o := with("run --once --sink discard",
 		"OUTBOX_SCHEMA=x", "OUTBOX_SINK_URL=overridden", // Only these two are logged.

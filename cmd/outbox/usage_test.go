@@ -94,11 +94,6 @@ func TestWrongCommandLine(t *testing.T) {
 		{"status that cannot be permanent", "run --sink http://h/ --webhook-permanent 410,401", nil, "--webhook-permanent: status 401 cannot be permanent: only 4xx can"},
 		{"status that is none", "run --sink http://h/ --webhook-permanent gone", nil, `--webhook-permanent: "gone" is not a list of HTTP statuses, such as 410,422`},
 		{"statuses for another sink", "run --sink stdout --webhook-permanent none", nil, "--webhook-permanent is only for an http:// or https:// sink, and --sink is stdout"},
-		{
-			"secret for another sink in a variable", "run",
-			[]string{"OUTBOX_SINK=stdout", "OUTBOX_WEBHOOK_SECRET=sesame"},
-			"OUTBOX_WEBHOOK_SECRET is only for an http:// or https:// sink, and OUTBOX_SINK is stdout",
-		},
 		{"source for a sink that shows none", "run --sink discard --source /billing", nil, "--source is only for a sink that sends it, and --sink is discard"},
 		{"malformed source", "run --sink stdout --source a␣b", nil, "--source: source is not a URI"},
 

@@ -58,7 +58,8 @@ func (a *App) Attach(root *cobra.Command) {
 	root.SetFlagErrorFunc(a.flagErrors)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		err := a.ReadEnvironment(cmd)
-		err = errors.Join(err, a.checkRepeatedFlags(cmd), a.checkUnknownVariables(cmd))
+		err = errors.Join(err, a.checkRepeatedFlags(cmd))
+		a.findUnknownVariables(cmd)
 		a.started = err == nil
 		return err
 	}

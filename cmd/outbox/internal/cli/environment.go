@@ -51,9 +51,10 @@ func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 			return
 		}
 		if _, excluded := f.Annotations[FlagOnlyAnnotation]; excluded {
-			// Silently ignoring a filter would select more events than the user intended.
-			errs = append(errs, UsageErrorf("%s is set, but --%s works only as a flag: unset the variable",
-				variable, f.Name))
+			if protects(cmd, f, value) {
+				errs = append(errs, UsageErrorf("%s is set, but --%s works only as a flag: unset the variable",
+					variable, f.Name))
+			}
 		} else if err := cmd.Flags().Set(f.Name, bareValue(f.Name, value)); err != nil {
 			errs = append(errs, UsageErrorf("%s: %w", variable, FlagValueError(err)))
 		} else {
@@ -61,6 +62,15 @@ func (a *App) ReadEnvironment(cmd *cobra.Command) error {
 		}
 	})
 	return errors.Join(errs...)
+}
+
+// protects reports whether cmd could change more than the user intends if it ignored this value of
+// f, such as a filter or a dry run. Only commands with --yes or --dry-run select what they change.
+func protects(cmd *cobra.Command, f *pflag.Flag, value string) bool {
+	on, err := values.Bool(value)
+	isOff := f.Value.Type() == "bool" && err == nil && !on
+	selects := cmd.Flag("yes") != nil || cmd.Flag("dry-run") != nil
+	return selects && !isOff && f.Name != "timeout"
 }
 
 // ReadWorkerVariable sets flag, unless it is already set, from the environment variable of
@@ -76,7 +86,7 @@ func (a *App) ReadWorkerVariable(flags *pflag.FlagSet, flag, workerFlag string) 
 			return UsageErrorf("%s: %w", variable, FlagValueError(err))
 		}
 	}
-	return a.rejectMisspellings(variable)
+	return nil
 }
 
 // SetByVariable reports whether the flag got its value from its environment variable.

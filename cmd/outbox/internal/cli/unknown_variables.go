@@ -1,101 +1,63 @@
 package cli
 
 import (
-	"errors"
 	"maps"
-	"math"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/outbox/outbox/internal/lib/words"
+	"github.com/outbox/outbox/internal/lib/values"
 )
 
-// otherVariable matches legitimate OUTBOX_ variables that set no flag. They belong to tests and
-// benchmarks, or Kubernetes and Docker define them for a service named "outbox…".
-var otherVariable = regexp.MustCompile(`^OUTBOX_((PG|TEST|BENCH)_|UPDATE$|DEBUG_STEP$)|_SERVICE_(HOST|PORT)|_PORT_\d+_|_ENV_`)
+// otherVariable matches OUTBOX_ variables that are not worth a line in the log. They belong to
+// tests and benchmarks, or Kubernetes and Docker define them for a service named "outbox…".
+var otherVariable = regexp.MustCompile(`^OUTBOX_((PG|TEST|BENCH)_|UPDATE$|DEBUG_STEP$)|_SERVICE_HOST|_PORT($|_)|_ENV_`)
 
-// servicePort matches the value of the variable …_PORT that Kubernetes and Docker define.
-var servicePort = regexp.MustCompile(`^(tcp|udp|sctp)://`)
-
-// checkUnknownVariables rejects each OUTBOX_ variable that looks like a misspelling of one that cmd
-// would read. Other unknown names may belong to the user's service, so long-running commands only
-// log them. Values are never shown.
-func (a *App) checkUnknownVariables(cmd *cobra.Command) error {
-	if _, ignores := cmd.Annotations[NoVariablesAnnotation]; ignores {
-		return nil
-	}
+// findUnknownVariables finds the OUTBOX_ variables that belong to no flag.
+func (a *App) findUnknownVariables(cmd *cobra.Command) {
 	known := make(map[string]bool)
 	VisitFlags(cmd.Root(), func(f *pflag.Flag) { known[VariableName(f.Name)] = true })
 	for _, name := range slices.Sorted(maps.Keys(a.Env)) {
-		value := a.Env[name]
-		isPort := strings.HasSuffix(name, "_PORT") && servicePort.MatchString(value)
-		isOurs := strings.HasPrefix(strings.ToUpper(name), "OUTBOX_") && !isPort && !otherVariable.MatchString(name)
-		if isOurs && value != "" && !known[name] {
+		isOurs := strings.HasPrefix(strings.ToUpper(name), "OUTBOX_") && !otherVariable.MatchString(name)
+		if isOurs && a.Env[name] != "" && !known[name] {
 			a.unknownVariables = append(a.unknownVariables, name)
 		}
 	}
+}
 
-	var read []string
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		_, flagOnly := f.Annotations[FlagOnlyAnnotation]
-		overridden := f.Changed && !a.SetByVariable(f.Name)
-		if !flagOnly && !overridden && f.Name != "help" && f.Name != "version" {
-			read = append(read, VariableName(f.Name))
-		}
-	})
-	if err := a.rejectMisspellings(read...); err != nil {
-		return err
-	}
-	log := a.commandLogger(cmd)
+// RejectMisnamed returns an error if an unknown variable asks for something that only flag can
+// set. Call it where the flag's default would expose or delete events. asks must judge by the
+// value too, because a similar name proves nothing.
+func (a *App) RejectMisnamed(flag string, asks func(name, value string) bool) error {
 	for _, name := range a.unknownVariables {
-		log.Info().Str("variable", name).Msg("variable_ignored")
+		if asks(name, values.Bare(a.Env[name])) {
+			return UsageErrorf("the variable %s sets nothing, but has a value for --%s: set %s", name, flag, VariableName(flag))
+		}
 	}
 	return nil
 }
 
-// rejectMisspellings returns an error for each unknown variable that resembles one of variables.
-// The intended setting could be a signing secret, a sink's types or the retention.
-func (a *App) rejectMisspellings(variables ...string) (err error) {
+// CheckDefaultRetention returns an error if a variable such as OUTBOX_RETENTION_DAYS=365 asks to
+// keep events that the default retention would delete.
+func (a *App) CheckDefaultRetention(retention time.Duration) error {
+	return a.RejectMisnamed("retention", func(name, value string) bool {
+		stated, err := values.Duration(value)
+		if err != nil { // The name can end with the unit.
+			stated, _ = values.Duration(value + name[strings.LastIndex(name, "_")+1:])
+		}
+		return strings.HasPrefix(name, "OUTBOX_RETENTION") && stated > retention
+	})
+}
+
+// LogUnknownVariables logs the name of each unknown variable. That is no warning, because the
+// variable may belong to the user's service.
+func (a *App) LogUnknownVariables(log zerolog.Logger) {
 	for _, name := range a.unknownVariables {
-		if meant := nearestVariable(strings.ToUpper(name), variables); meant != "" {
-			err = errors.Join(err, UsageErrorf("the variable %s sets nothing, but looks like %s: correct its name, or unset it", name, meant))
-		}
+		log.Info().Str("variable", name).Msg("variable_ignored")
 	}
-	return err
-}
-
-// commandLogger returns the logger of a long-running command. Other commands get a no-op logger.
-func (a *App) commandLogger(cmd *cobra.Command) zerolog.Logger {
-	switch CommandName(cmd) {
-	case "run":
-		return NewLogger(a.Stderr, cmd.Flag("log-level").Value.String(), cmd.Flag("log-format").Value.String())
-	case "receive", "console":
-		return NewLogger(a.Stderr, "info", "auto")
-	}
-	return zerolog.Nop()
-}
-
-// nearestVariable returns the variable that name was probably meant to be, or "". A match differs
-// in at most a third of its letters, or by whole words at one end.
-func nearestVariable(name string, variables []string) (nearest string) {
-	given := strings.TrimPrefix(name, "OUTBOX_")
-	minDistance := math.MaxInt
-	extends := func(long, short string) bool {
-		return strings.HasPrefix(long, short+"_") || strings.HasSuffix(long, "_"+short)
-	}
-	for _, variable := range variables {
-		known := strings.TrimPrefix(variable, "OUTBOX_")
-		n := words.EditDistance(given, known)
-		isSimilar := n <= len(known)/3 || extends(given, known) || extends(known, given)
-		if isSimilar && n < minDistance {
-			nearest = variable
-			minDistance = n
-		}
-	}
-	return nearest
 }

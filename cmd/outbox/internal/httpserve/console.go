@@ -86,6 +86,7 @@ restart the process after you change it.`,
 		}
 
 		log := cli.NewLogger(app.Stderr, "info", "auto")
+		app.LogUnknownVariables(log)
 		handler, closePool, err := OpenConsole(ctx, target, &f, passwords, listen, log)
 		if err != nil {
 			return err

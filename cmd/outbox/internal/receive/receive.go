@@ -126,6 +126,7 @@ func (f *receiveFlags) receive(ctx context.Context, app *cli.App, target *databa
 		return err
 	}
 	defer pool.Close()
+	app.LogUnknownVariables(log)
 	cfg.DB = pool
 	cfg.MaxBytes = int64(f.maxBody)
 	cfg.Log = log

@@ -62,6 +62,9 @@ The worker's variable OUTBOX_RETENTION sets --older-than too, with a warning if 
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		byFlag := flags.Changed("older-than")
 		err := app.ReadWorkerVariable(flags, "older-than", "retention")
+		if err == nil && !flags.Changed("older-than") {
+			return app.CheckDefaultRetention(o.Retention)
+		}
 		// Warn if OUTBOX_RETENTION shortens the retention, because it may be meant only for a
 		// worker.
 		if err == nil && !byFlag && o.Retention < archiving.DefaultRetention {

@@ -44,6 +44,8 @@ func workerConfig(app *cli.App, cmd *cobra.Command, f *runFlags, target *databas
 				app.FlagSource("archive-zone"), app.FlagSource("retention")))
 		}
 		c.Retention = 0
+	} else if !given("retention") {
+		errs = append(errs, app.CheckDefaultRetention(c.Retention))
 	}
 	if c.NextRunWithin > 0 && !f.once {
 		errs = append(errs, cli.UsageErrorf("%s needs --once", app.FlagSource("next-run-within")))

@@ -82,6 +82,7 @@ func runWorker(app *cli.App, cmd *cobra.Command, f *runFlags) error {
 		return err
 	}
 	defer sinks.Close(opened)
+	app.LogUnknownVariables(config.Log)
 
 	var workerMetrics *metrics.Metrics
 	if f.adminAddr != "" {

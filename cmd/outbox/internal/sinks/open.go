@@ -111,12 +111,15 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker outbox.Config, data
 		}
 	}
 
+	errs = append(errs, f.checkMisnamed(app, sinks))
+
 	// Reject flags that none of these sinks would use.
 	f.overrides.check(sinks, reject)
 	list := Describe(sinks)
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
-		// Ignoring the flag would let the user believe that requests are signed.
-		if !hasWebhook && flag.Changed && strings.HasPrefix(flag.Name, "webhook-") {
+		// Ignoring the flag would let the user believe that requests are signed. A variable may be
+		// meant for another worker.
+		if !hasWebhook && flag.Changed && !app.SetByVariable(flag.Name) && strings.HasPrefix(flag.Name, "webhook-") {
 			reject(flag.Name, " is only for an http:// or https:// sink, and %s is %s", app.FlagSource("sink"), list)
 		}
 	})
@@ -129,6 +132,25 @@ func Open(app *cli.App, cmd *cobra.Command, f *Flags, worker outbox.Config, data
 			"events would be marked as published and reach nobody. Redirect it, or choose --sink discard"))
 	}
 	return sinks, errors.Join(errs...)
+}
+
+// checkMisnamed rejects an unknown variable that has the types of a sink that would get all types,
+// or the secret of a webhook that would go unsigned.
+func (f *Flags) checkMisnamed(app *cli.App, sinks []Named) error {
+	for _, s := range sinks {
+		own := f.overrides[s.Name]
+		typesErr := app.RejectMisnamed("sink-types", func(name, value string) bool {
+			return own.types == nil && strings.Contains(name, "TYPE") && strings.Contains(" "+value, " "+s.Name+"=")
+		})
+		unsigned := s.isWebhook() && !s.signed && !own.isSet("sink-secret") && !own.isSet("sink-secret-file")
+		secretErr := app.RejectMisnamed("webhook-secret", func(name, value string) bool {
+			return unsigned && strings.HasPrefix(name, "OUTBOX_WEBHOOK_") && strings.HasPrefix(value, "whsec_")
+		})
+		if err := errors.Join(typesErr, secretErr); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkOneHost rejects the flag common, which can hold a credential, if it would reach two hosts.
