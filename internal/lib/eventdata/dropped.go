@@ -19,16 +19,17 @@ type dropped struct {
 
 func (d *dropped) Error() string { return fmt.Sprintf("%s %s", d.path, d.reason) }
 
-// findDropped returns the first such value in data that has been decoded without an error, or nil.
-func (s *shape) findDropped(value []byte) *dropped {
+// findDropped returns the first such value inside the next value of data, or nil. The data must
+// have been decoded without an error.
+func (s *shape) findDropped(data *jsonscan.Scanner) *dropped {
 	switch {
 	case !s.hasFields:
 		return nil
 	case s.element == nil:
-		return s.findDroppedInStruct(value)
+		return s.findDroppedInStruct(data)
 	}
-	for at, element := range s.elements(value) {
-		if d := s.element.findDropped(element); d != nil {
+	for at := range s.elements(data) {
+		if d := s.element.findDropped(data); d != nil {
 			d.path = append(d.path, at)
 			return d
 		}
@@ -36,17 +37,18 @@ func (s *shape) findDropped(value []byte) *dropped {
 	return nil
 }
 
-func (s *shape) findDroppedInStruct(object []byte) *dropped {
+func (s *shape) findDroppedInStruct(data *jsonscan.Scanner) *dropped {
+	object := data.Rest()
 	present := make([]bool, len(s.fields))
 	unknown := 0
-	for name, value := range jsonscan.Members(object) {
+	for name := range data.Names() {
 		i := s.match(name)
 		if i < 0 {
 			unknown++
 			continue
 		}
 		present[i] = true
-		if d := s.fields[i].shape.findDropped(value); d != nil {
+		if d := s.fields[i].shape.findDropped(data); d != nil {
 			d.path = append(d.path, step{key: s.fields[i].Key})
 			return d
 		}

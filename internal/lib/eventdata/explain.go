@@ -48,7 +48,9 @@ func (s *shape) explain(cause error, data []byte) error {
 // there is none.
 func (s *shape) failingPart(value []byte) (at step, part *shape, partValue []byte) {
 	if s.element != nil {
-		for at, element := range s.elements(value) {
+		data := jsonscan.NewScanner(value)
+		for at := range s.elements(data) {
+			element := data.Value()
 			// A null makes a pointer nil, and never reaches the unmarshaler of its target.
 			isNil := element[0] == 'n' && s.t.Elem().Kind() == reflect.Pointer
 			if !isNil && s.element.decode(element) != nil {

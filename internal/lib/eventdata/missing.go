@@ -29,7 +29,7 @@ func (s *shape) checkFields(v reflect.Value, e *event.Event, allKnown bool) erro
 		}
 	}
 	if hasGap {
-		if d := s.findDropped(e.Data); d != nil {
+		if d := s.findDropped(jsonscan.NewScanner(e.Data)); d != nil {
 			return d
 		}
 	}

@@ -43,19 +43,21 @@ func (p path) String() string {
 	return strings.TrimPrefix(text.String(), ".")
 }
 
-// elements yields the values that encoding/json decodes into the elements of a collection.
-func (s *shape) elements(collection []byte) iter.Seq2[step, []byte] {
-	return func(yield func(step, []byte) bool) {
+// elements yields a step to each value that encoding/json decodes into an element of the collection
+// that comes next in data. The loop's body may consume that value.
+func (s *shape) elements(data *jsonscan.Scanner) iter.Seq[step] {
+	return func(yield func(step) bool) {
 		if s.t.Kind() == reflect.Map {
-			for _, value := range jsonscan.Members(collection) {
-				if !yield(step{key: sanitise.Hidden}, value) {
+			for range data.Names() {
+				if !yield(step{key: sanitise.Hidden}) {
 					return
 				}
 			}
 			return
 		}
-		for i, value := range jsonscan.Elements(collection) {
-			if s.t.Kind() == reflect.Array && i == s.t.Len() || !yield(step{index: i}, value) {
+		for i := range data.Indexes() {
+			isSurplus := s.t.Kind() == reflect.Array && i >= s.t.Len()
+			if !isSurplus && !yield(step{index: i}) {
 				return
 			}
 		}
