@@ -118,7 +118,7 @@ type Key interface {
 // AggregateID derives an aggregate's UUID from a key such as 42 or "cus_9s6XK". The result is the
 // same in every service, and in SQL: events.aggregate_id('customer', 42). If key is a UUID in text
 // form, AggregateID returns that UUID. A UUID in braces or without dashes is treated as a key, and
-// is hashed. The exception is `outbox publish`, which refuses it.
+// is hashed.
 //
 // The id is a hash. To let handlers and operators see the key, publish with [Message.AggregateKey].
 func AggregateID[K Key](aggregateType string, key K) uuid.UUID {
