@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/internal/lib/timeout"
 )
@@ -46,6 +47,18 @@ func Query(ctx context.Context, conn *pgx.Conn, frame *Frame, sql string, args [
 	return &rows{conn: conn, result: s.result}, s.result.Err
 }
 
+// Types returns the type map for Outbox's statements on conn, which has pgx's defaults. A service
+// may have given the connection's own map codecs that cannot handle our values, or our formats.
+func Types(conn *pgx.Conn) *pgtype.Map {
+	const key = "outbox/types" // A map remembers its plans, and is not safe for concurrent use.
+	types, found := conn.PgConn().CustomData()[key].(*pgtype.Map)
+	if !found {
+		types = pgtype.NewMap()
+		conn.PgConn().CustomData()[key] = types
+	}
+	return types
+}
+
 // encode returns args as text, for which pgx does not need their types from the server.
 func encode(conn *pgx.Conn, args []any) ([][]byte, error) {
 	args = slices.Clone(args)
@@ -58,7 +71,7 @@ func encode(conn *pgx.Conn, args []any) ([][]byte, error) {
 		}
 	}
 	var builder pgx.ExtendedQueryBuilder
-	err := builder.Build(conn.TypeMap(), nil, args)
+	err := builder.Build(Types(conn), nil, args)
 	return builder.ParamValues, err
 }
 
@@ -131,7 +144,7 @@ func (r *rows) Next() bool {
 }
 
 func (r *rows) Scan(dest ...any) error {
-	return pgx.ScanRow(r.conn.TypeMap(), r.result.FieldDescriptions, r.result.Rows[r.read-1], dest...)
+	return pgx.ScanRow(Types(r.conn), r.result.FieldDescriptions, r.result.Rows[r.read-1], dest...)
 }
 
 func (r *rows) CommandTag() pgconn.CommandTag { return r.result.CommandTag }

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/outbox/outbox/internal/lib/timeout"
+	"github.com/outbox/outbox/internal/pg/batch"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -21,12 +22,18 @@ func FreshPlans(q eventsdb.DBTX) eventsdb.DBTX { return freshPlans{q} }
 
 type freshPlans struct{ q eventsdb.DBTX }
 
+// connOf returns the connection behind q, or nil if a service's wrapper hides it.
+func connOf(q eventsdb.DBTX) *pgx.Conn {
+	if holder, ok := q.(interface{ Conn() *pgx.Conn }); ok { // a transaction
+		return holder.Conn()
+	}
+	conn, _ := q.(*pgx.Conn)
+	return conn
+}
+
 // mode returns a pgx mode that uses unnamed statements, whose plans the server does not keep.
 func (f freshPlans) mode() pgx.QueryExecMode {
-	conn, _ := f.q.(*pgx.Conn)
-	if holder, ok := f.q.(interface{ Conn() *pgx.Conn }); ok { // a transaction
-		conn = holder.Conn()
-	}
+	conn := connOf(f.q)
 	if conn == nil {
 		return pgx.QueryExecModeCacheDescribe
 	}
@@ -46,15 +53,40 @@ func (f freshPlans) mode() pgx.QueryExecMode {
 
 func (f freshPlans) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
 	timeout.Progress(ctx)
+	restore := useOurTypes(f.q)
+	defer restore()
 	return f.q.Exec(ctx, sql, append([]any{f.mode()}, args...)...)
 }
 
 func (f freshPlans) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	timeout.Progress(ctx)
-	return f.q.Query(ctx, sql, append([]any{f.mode()}, args...)...)
+	return queryWithOurTypes(ctx, f.q, sql, append([]any{f.mode()}, args...))
 }
 
 func (f freshPlans) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	rows, err := f.Query(ctx, sql, args...)
+	return firstRow{rows, err}
+}
+
+// useOurTypes puts [batch.Types] in the place of the type map of q's connection, because pgx cannot
+// be given another map for one statement. Nobody else can use the connection during that statement.
+func useOurTypes(q eventsdb.DBTX) (restore func()) {
+	conn := connOf(q)
+	if conn == nil {
+		return func() {}
+	}
+	types := conn.TypeMap()
+	ofService := *types
+	*types = *batch.Types(conn)
+	return func() { *types = ofService }
+}
+
+// queryWithOurTypes is q.Query, and keeps [useOurTypes] in effect until the rows are closed.
+func queryWithOurTypes(ctx context.Context, q eventsdb.DBTX, sql string, args []any) (pgx.Rows, error) {
 	timeout.Progress(ctx)
-	return f.q.QueryRow(ctx, sql, append([]any{f.mode()}, args...)...)
+	restore := useOurTypes(q)
+	rows, err := q.Query(ctx, sql, args...)
+	return withCleanup(rows, err, func(err error) error {
+		restore()
+		return err
+	})
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -45,6 +44,5 @@ func query(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Row
 	if !keepsPlan(conn, sql) {
 		return FreshPlans(conn).Query(ctx, sql, args...)
 	}
-	timeout.Progress(ctx)
-	return conn.Query(ctx, sql, args...)
+	return queryWithOurTypes(ctx, conn, sql, args)
 }

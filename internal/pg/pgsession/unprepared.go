@@ -6,7 +6,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
@@ -63,8 +62,7 @@ func takeUnpreparedRun(conn *pgx.Conn, sql string) bool {
 func queryPreparingLate(ctx context.Context, conn *pgx.Conn, sql string, args []any) (pgx.Rows, error) {
 	unprepared := takeUnpreparedRun(conn, sql)
 	if unprepared {
-		timeout.Progress(ctx)
-		return conn.Query(ctx, sql, append([]any{pgx.QueryExecModeExec}, args...)...)
+		return queryWithOurTypes(ctx, conn, sql, append([]any{pgx.QueryExecModeExec}, args...))
 	}
 	return query(ctx, conn, sql, args)
 }
