@@ -333,6 +333,22 @@ func TestStricterIsolationIsRefused(t *testing.T) {
 		expect.Equal(t, kind+": delivered events", drained.Delivered, 5)
 		backlog(t, db, "Paid", 5)
 	}
+
+	// A handler that asks for READ COMMITTED itself needs no other pool.
+	strict := directPoolOf(t, db.URL, 4)
+	declaring := outbox.TypedTx(readCommitted{strict}, func(context.Context, pgx.Tx, *outbox.Event, any) error { return nil })
+	for kind, h := range map[string]outbox.Handler{"Begin": declaring, "Complete": transactionalHandlers(t, strict)["own"]} {
+		drained, err := newWorker(h).Drain(t.Context())
+		expect.NoError(t, err)
+		expect.Equal(t, kind+": delivered events", drained.Delivered, 5)
+		backlog(t, db, "Paid", 5)
+	}
+}
+
+type readCommitted struct{ pool *pgxpool.Pool }
+
+func (r readCommitted) Begin(ctx context.Context) (pgx.Tx, error) {
+	return r.pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.ReadCommitted})
 }
 
 // A call whose middleware has begun is finished in a clean stop, and not repeated afterwards.
