@@ -172,7 +172,7 @@ func TestPoolWithAChangedTypeMap(t *testing.T) {
 		options string
 		change  typeMapChange
 	}{
-		"text":         {"&default_query_exec_mode=exec&timezone=Asia/Kathmandu&intervalstyle=iso_8601", withCodec(strictlyText, builtInTypes...)},
+		"text":         {"&default_query_exec_mode=exec&timezone=Asia/Kathmandu", withCodec(strictlyText, builtInTypes...)},
 		"custom types": {"", custom},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -186,6 +186,7 @@ func TestPoolWithAChangedTypeMap(t *testing.T) {
 func tourOnPool(t *testing.T, options string, change typeMapChange) {
 	ctx := t.Context()
 	db := pgtest.Database(t)
+	db.SetDefaults(t, "IntervalStyle = iso_8601")
 	pool := poolWithTypeMap(t, db.URL+options, change)
 	sqlDB := stdlib.OpenDBFromPool(pool)
 	t.Cleanup(func() { _ = sqlDB.Close() })
