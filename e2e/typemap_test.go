@@ -168,11 +168,15 @@ func TestPoolWithAChangedTypeMap(t *testing.T) {
 			change(m)
 		}
 	}
+	text := func(m *pgtype.Map) {
+		withCodec(strictlyText, builtInTypes...)(m)
+		setCodec("timestamptz", pgtype.TextCodec{})(m)
+	}
 	for name, pool := range map[string]struct {
 		options string
 		change  typeMapChange
 	}{
-		"text":         {"&default_query_exec_mode=exec&timezone=Asia/Kathmandu", withCodec(strictlyText, builtInTypes...)},
+		"text":         {"&default_query_exec_mode=exec&timezone=Asia/Kathmandu", text},
 		"custom types": {"", custom},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -116,7 +116,7 @@ func (w Writer) insertBatch(ctx context.Context, rows []Row) ([]int64, error) {
 // LookupPublicID returns the public id of the event with the given id.
 func LookupPublicID(ctx context.Context, query Query, id int64) (uuid.UUID, error) {
 	var namespace uuid.UUID
-	var occurredAt time.Time
+	var occurredAt int64 // in microseconds, because the caller may read times in any way
 	var mayBeRenumbered bool
 	var renumbering []byte
 	err := query(ctx, publicIDSQL, id).Scan(&namespace, &occurredAt, &mayBeRenumbered, new(bool))
@@ -126,7 +126,7 @@ func LookupPublicID(ctx context.Context, query Query, id int64) (uuid.UUID, erro
 	if err != nil {
 		return uuid.Nil, Explain(fmt.Sprintf("look up the public id of event %d", id), lookupPrivileges, err)
 	}
-	return event.PublicID(namespace, event.ParseRenumbering(renumbering).FirstID(id), occurredAt), nil
+	return event.PublicID(namespace, event.ParseRenumbering(renumbering).FirstID(id), time.UnixMicro(occurredAt)), nil
 }
 
 // These are the privileges that the message of a permission error asks the user to grant.
