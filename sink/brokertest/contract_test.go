@@ -256,8 +256,6 @@ func TestRiskyAddresses(t *testing.T) {
 		"kafka://%s/{aggregate_type}-%%7Btype}": "ordered=false",
 		"redis://%s?stream=ev.{type}":           "ordered=false",
 		"amqp://%s?exchange=&key=ev.{type}":     "ordered=false",
-		"redis://%s?primary=a":                  "replicas=0",
-		"rediss://%s/1?primary=a&group=b":       "replicas=1",
 		"amqp://%s?exchange=":                   "ordered=false",
 	} {
 		address = fmt.Sprintf(address, nobody)

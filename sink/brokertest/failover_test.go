@@ -106,6 +106,11 @@ func TestOutagesNATSLeader(t *testing.T) {
 func TestOutagesRedisSentinel(t *testing.T) {
 	tier.In(t, tier.Outages, tier.Brokers)
 	t.Parallel()
+	t.Run("declared", func(t *testing.T) { sentinelFailover(t, "&replicas=1") })
+	t.Run("counted", func(t *testing.T) { sentinelFailover(t, "") })
+}
+
+func sentinelFailover(t *testing.T, option string) {
 	old := startRedisWith(t, "--repl-diskless-sync-delay", "0")
 	next := startRedisWith(t, "--repl-diskless-sync-delay", "0", "--replicaof", "127.0.0.1", old.port())
 	awaitAnswer(t, next, "master_link_status:up", "info", "replication")
@@ -118,7 +123,7 @@ func TestOutagesRedisSentinel(t *testing.T) {
 	wantError(t, openUnchecked(t, sentinel.Address).(sink.Checker).Check(t.Context()), "is a sentinel")
 	operator := redisClient(t, sentinel)
 	must(t, operator.ACLSetUser(t.Context(), "default", ">pw").Err())
-	underLoad(t, sentinel.Address+"?primary=main&replicas=1&sentinel-password-file="+password, func() {
+	underLoad(t, sentinel.Address+"?primary=main&sentinel-password-file="+password+option, func() {
 		must(t, operator.Do(t.Context(), "sentinel", "failover", "main").Err())
 	})
 	awaitAnswer(t, next, "role:master", "info", "replication")
@@ -128,6 +133,11 @@ func TestOutagesRedisSentinel(t *testing.T) {
 func TestOutagesRedisCluster(t *testing.T) {
 	tier.In(t, tier.Outages, tier.Brokers)
 	t.Parallel()
+	t.Run("declared", func(t *testing.T) { clusterFailover(t, "?replicas=1") })
+	t.Run("counted", func(t *testing.T) { clusterFailover(t, "") })
+}
+
+func clusterFailover(t *testing.T, option string) {
 	old := startNode(t, nil)
 	next := startNode(t, old)
 	awaitAnswer(t, old, "OK", "cluster", "addslotsrange", 0, 16383)
@@ -135,13 +145,13 @@ func TestOutagesRedisCluster(t *testing.T) {
 	awaitAnswer(t, next, "master_link_status:up", "info", "replication")
 	awaitAnswer(t, old, "slave", "cluster", "nodes")
 	for _, b := range []*Broker{old, next} {
-		addRedisUsers(t, b, "+cluster|slots +command +wait +watch +unwatch")
+		addRedisUsers(t, b, "+cluster|slots +command")
 	}
 	awaitAnswer(t, old, "cluster_state:ok", "cluster", "info")
 	sender := "redis://sender:secret@" + old.server
 	wantNotReady(t, sender+"?replicas=2", "1 of 2 replicas")
 	open(t, sender+"?replicas=1")
-	underLoad(t, old.Address+"?replicas=1", func() { awaitAnswer(t, next, "OK", "cluster", "failover") })
+	underLoad(t, old.Address+option, func() { awaitAnswer(t, next, "OK", "cluster", "failover") })
 	awaitAnswer(t, next, "role:master", "info", "replication")
 	checkArrived(t, next.Read(t), underLoadEvents)
 }

@@ -112,10 +112,10 @@ func TestOutagesMendedRedisSentinelAddress(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conf")
 	must(t, os.WriteFile(file, []byte("sentinel monitor main 127.0.0.1 "+closed+" 1\n"), 0o600))
 	sentinel := startRedisWith(t, file, "--sentinel")
-	unknown := sentinel.Address + "?primary=other&replicas=0"
+	unknown := sentinel.Address + "?primary=other"
 	wantNotReady(t, unknown, "no primary called other")
 	openRoute(t, unknown, unknown).awaitCause(t, time.Time{}, "no primary called other")
-	wantWrongAddress(t, sentinel.Address+"?primary=main&replicas=0&group=billing", "127.0.0.1:"+closed, func() {
+	wantWrongAddress(t, sentinel.Address+"?primary=main&group=billing", "127.0.0.1:"+closed, func() {
 		awaitAnswer(t, sentinel, "OK", "sentinel", "remove", "main")
 		awaitAnswer(t, sentinel, "OK", "sentinel", "monitor", "main", "127.0.0.1", primary.port(), 1)
 	})

@@ -89,29 +89,12 @@ func TestRedisCluster(t *testing.T) {
 	awaitAnswer(t, nodes[1], "OK", "config", "set", "maxmemory-policy", "noeviction")
 	must(t, cmp.Or(sendAll(t, open(t, "redis://sender:secret@"+first.server), numbered(4, 1, "a", "b", "c", "d")...)...))
 	receive(t, "redis://inbox:secret@"+first.server+"?group=billing").await(t, 604)
-	wantNotReady(t, "redis://sender:secret@"+first.server+"?replicas=1", "'watch' command")
+	wantNotReady(t, "redis://sender:secret@"+first.server+"?replicas=1", "0 of 1 replicas")
 	reason := "cluster"
 	if strings.Contains(redisClient(t, first).Info(t.Context(), "server").Val(), "valkey") {
 		reason = "DB index is out of range"
 	}
 	wantNotReady(t, "redis://"+first.server+"/1", reason)
-}
-
-func TestRedisClusterWithAReplica(t *testing.T) {
-	t.Parallel()
-	primary := startNode(t, nil)
-	replica := startNode(t, primary)
-	awaitAnswer(t, primary, "OK", "cluster", "addslotsrange", 0, 16383)
-	awaitAnswer(t, replica, "OK", "cluster", "replicate", redisClient(t, primary).ClusterMyID(t.Context()).Val())
-	awaitAnswer(t, replica, "master_link_status:up", "info", "replication")
-	awaitAnswer(t, primary, "cluster_state:ok", "cluster", "info")
-	sendUntilTaken(t, open(t, primary.Address+"?replicas=0"), newEvent("order"))
-	for _, b := range []*Broker{primary, replica} { // A replica is listed once it has data.
-		awaitAnswer(t, b, replica.port(), "cluster", "slots")
-	}
-	wantNotReady(t, primary.Address, "?replicas=1")
-	wantWaiting(t, openUnchecked(t, primary.Address).Handle(t.Context(), newEvent("order")), dispatch.ScopeReceiver, "?replicas=1")
-	receive(t, primary.Address).await(t, 1)
 }
 
 // The address now points to a new primary, and the old primary keeps running as its replica.
@@ -122,12 +105,13 @@ func TestRedisFollowsItsAddress(t *testing.T) {
 	events := numbered(10, 1, "order")
 	var primary atomic.Pointer[Broker]
 	primary.Store(old)
-	s, _ := openWith(t, old.Address+"?replicas=0", redis.SchemeWith(func(o *redisclient.UniversalOptions) {
+	s, _ := openWith(t, old.Address, redis.SchemeWith(func(o *redisclient.UniversalOptions) {
 		o.Dialer = func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", primary.Load().server) }
 	}))
 	sendUntilTaken(t, s, events[0])
 	primary.Store(next)
 	awaitAnswer(t, old, "OK", "replicaof", "127.0.0.1", next.port())
+	wantWaiting(t, s.Handle(t.Context(), events[1]), dispatch.ScopeReceiver, "READONLY")
 	sendUntilTaken(t, s, events[1:]...)
 	checkArrived(t, next.Read(t), 9)
 
@@ -281,7 +265,7 @@ func TestRedisEvictionChanges(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conf")
 	must(t, os.WriteFile(file, []byte("sentinel monitor main 127.0.0.1 "+b.port()+" 1\n"), 0o600))
 	sentinel := startRedisWith(t, file, "--sentinel")
-	sinks := []sink.Sink{open(t, b.Address), open(t, sentinel.Address+"?primary=main&replicas=0")}
+	sinks := []sink.Sink{open(t, b.Address), open(t, sentinel.Address+"?primary=main")}
 	awaitAnswer(t, b, "OK", "config", "set", "maxmemory-policy", "allkeys-lru")
 	for _, s := range sinks {
 		awaitFailure(t, s, "order", dispatch.ScopeReceiver, "set it to noeviction")
@@ -290,7 +274,7 @@ func TestRedisEvictionChanges(t *testing.T) {
 	for _, s := range sinks {
 		must(t, s.Handle(t.Context(), newEvent("order")))
 	}
-	receive(t, sentinel.Address+"?primary=main").await(t, len(b.Read(t))) // it needs no ?replicas=
+	receive(t, sentinel.Address+"?primary=main").await(t, len(b.Read(t)))
 }
 
 // Each run of `outbox run --once` has a new sink. It must not add an entry that it cannot confirm.
@@ -302,7 +286,6 @@ func TestRedisAddsNothingWithTooFewReplicas(t *testing.T) {
 	startRedisWith(t, "--replicaof", "127.0.0.1", b.port())
 	awaitAnswer(t, b, "state=online", "info", "replication")
 	wantError(t, openUnchecked(t, b.Address+"?replicas=2").Handle(t.Context(), newEvent("order")), "1 of 2 replicas")
-	wantError(t, openUnchecked(t, b.Address).Handle(t.Context(), newEvent("order")), "wait for a replica with ?replicas=1")
 	if entries := b.Read(t); len(entries) > 0 {
 		t.Errorf("the stream has %v", entries)
 	}

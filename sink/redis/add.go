@@ -152,18 +152,24 @@ func (s *redisSink) addAtomically(ctx context.Context, c *connection, entries []
 	}
 }
 
-// execAndReplicate runs a MULTI and waits for the configured number of Redis replicas.
+// execAndReplicate runs a MULTI and waits for the Redis replicas.
 func (s *redisSink) execAndReplicate(ctx context.Context, c *connection, entries []*entry) []error {
-	if s.replicas == 0 {
+	primary, err := c.primaryOf(ctx, entries[0].stream)
+	if err != nil {
+		return slices.Repeat([]error{dispatch.Unavailable(err)}, len(entries))
+	}
+	replicas := s.replicasFor(c, primary)
+	if replicas == 0 {
 		return s.execMulti(ctx, c.TxPipeline(), entries)
 	}
 
 	errs := make([]error, len(entries))
-	err := c.pinned(ctx, entries[0].stream, func(tx *client.Tx) error {
+	// WAIT covers only the writes of its own connection. Watch without keys pins a connection.
+	err = primary.Watch(ctx, func(tx *client.Tx) error {
 		// If the replicas may be lagging, wait before writing. Otherwise every failed attempt would
 		// add a duplicate on the primary.
 		if !s.caughtUp.Load() {
-			if err := s.awaitReplicas(ctx, tx); err != nil {
+			if err := s.awaitReplicas(ctx, tx, replicas); err != nil {
 				return err
 			}
 		}
@@ -171,7 +177,7 @@ func (s *redisSink) execAndReplicate(ctx context.Context, c *connection, entries
 		if !slices.Contains(errs, nil) {
 			return nil
 		}
-		return s.awaitReplicas(ctx, tx)
+		return s.awaitReplicas(ctx, tx, replicas)
 	})
 	for i := range errs {
 		errs[i] = cmp.Or(errs[i], err)
@@ -179,36 +185,23 @@ func (s *redisSink) execAndReplicate(ctx context.Context, c *connection, entries
 	return errs
 }
 
-// pinned runs work on one connection to the primary of a stream. WAIT covers only the writes of its
-// own connection, so the client's Watch is used to pin a connection.
-func (c *connection) pinned(ctx context.Context, stream string, work func(*client.Tx) error) error {
-	if c.cluster == nil {
-		return c.Watch(ctx, work)
+// replicasFor returns the number of replicas that must confirm a write on a primary.
+func (s *redisSink) replicasFor(c *connection, primary *client.Client) int {
+	if declared := s.connector.replicas; declared != nil {
+		return *declared
 	}
-	// In a cluster, Watch needs a key to choose the node. The key is unwatched right away.
-	return c.Watch(ctx, func(tx *client.Tx) error {
-		if err := tx.Unwatch(ctx).Err(); err != nil {
-			return err
-		}
-		return work(tx)
-	}, stream)
+	return c.replicas[primary.Options().Addr]
 }
 
-func (s *redisSink) awaitReplicas(ctx context.Context, tx *client.Tx) error {
-	err := s.requireReplicas(ctx, tx, replicationTimeout)
-	s.caughtUp.Store(err == nil)
-	return err
-}
-
-// requireReplicas returns an error unless enough replicas acknowledge the writes of tx within
-// timeout.
-func (s *redisSink) requireReplicas(ctx context.Context, tx *client.Tx, timeout time.Duration) error {
-	n, err := tx.Wait(ctx, s.replicas, timeout).Result()
+// awaitReplicas returns an error unless enough replicas acknowledge the writes of tx in time.
+func (s *redisSink) awaitReplicas(ctx context.Context, tx *client.Tx, replicas int) error {
+	n, err := tx.Wait(ctx, replicas, replicationTimeout).Result()
+	s.caughtUp.Store(int(n) >= replicas)
 	if err != nil {
 		return dispatch.Unavailable(err) // an event cannot be the cause
 	}
-	if int(n) < s.replicas {
-		return fmt.Errorf("%d of %d replicas have answered within %s", n, s.replicas, timeout)
+	if int(n) < replicas {
+		return fmt.Errorf("%d of %d replicas have answered within %s", n, replicas, replicationTimeout)
 	}
 	return nil
 }

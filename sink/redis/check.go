@@ -4,16 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	client "github.com/redis/go-redis/v9"
 
 	"github.com/outbox/outbox/sink"
 	"github.com/outbox/outbox/sink/internal/broker"
 )
-
-// replicaCheckTimeout limits WAIT during a check. It is short, because a check writes nothing.
-const replicaCheckTimeout = time.Second
 
 // Check verifies that Redis responds, accepts the credentials, is a primary with enough replicas,
 // and lets the user add entries.
@@ -49,8 +45,11 @@ func (s *redisSink) check(ctx context.Context, c *connection) (unchecked []strin
 	if err := s.checkReplicas(ctx, c); err != nil {
 		return nil, err
 	}
-	if !c.eviction.known {
+	if !c.policyKnown {
 		unchecked = append(unchecked, "whether maxmemory-policy lets Redis evict streams")
+	}
+	if !c.replicasKnown {
+		unchecked = append(unchecked, "whether a failover can lose events: the sink needs INFO and WAIT to wait for replicas")
 	}
 	return unchecked, nil
 }
@@ -99,13 +98,19 @@ func checkNode(ctx context.Context, node *client.Client) error {
 
 // checkReplicas returns an error if a primary that can get events has too few replicas.
 func (s *redisSink) checkReplicas(ctx context.Context, c *connection) error {
-	if s.replicas == 0 {
-		return nil
+	check := func(ctx context.Context, primary *client.Client) error {
+		replicas := s.replicasFor(c, primary)
+		if replicas == 0 {
+			return nil
+		}
+		return primary.Watch(ctx, func(tx *client.Tx) error { return s.awaitReplicas(ctx, tx, replicas) })
 	}
-	wait := func(tx *client.Tx) error { return s.requireReplicas(ctx, tx, replicaCheckTimeout) }
-	err := c.pinned(ctx, s.stream.Pattern("_"), wait)
-	if c.cluster == nil || broker.IsFixed(s.stream) || err != nil && !isForbiddenKey(err) {
+	if !broker.IsFixed(s.stream) {
+		return c.eachPrimary(ctx, check)
+	}
+	primary, err := c.primaryOf(ctx, s.stream.Pattern("_"))
+	if err != nil {
 		return err
 	}
-	return c.cluster.ForEachMaster(ctx, func(ctx context.Context, node *client.Client) error { return node.Watch(ctx, wait) })
+	return check(ctx, primary)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strconv"
@@ -15,15 +16,12 @@ import (
 	"github.com/outbox/outbox/sink"
 )
 
-var errReplicasUndeclared = errors.New("a failover can lose the latest events: wait for a replica with ?replicas=1, or accept that with ?replicas=0")
-
 // connector creates the right kind of client for an address (single server, cluster or Sentinel),
 // and replaces the client after a failure.
 type connector struct {
-	options func() *client.UniversalOptions
-	isSink  bool // false for a source
-	// needsReplicas is true for a sink whose address lacks the option replicas.
-	needsReplicas bool
+	options  func() *client.UniversalOptions
+	isSink   bool // false for a source
+	replicas *int // the option replicas, or nil
 
 	// lifetime is canceled by close. That interrupts the clients other than current: one that is
 	// still connecting, and those that were replaced while in use.
@@ -39,18 +37,27 @@ type connector struct {
 // connection is a go-redis client, which has its own pool of sockets. Deliveries share it.
 type connection struct {
 	client.UniversalClient
+	survey // taken by a sink when it connects
+
 	cluster   *client.ClusterClient // the same client in a cluster, and nil otherwise
 	isReplica bool
-	eviction  eviction
 	users     sync.WaitGroup
 }
 
 // eachPrimary calls do for the only server, or concurrently for all primaries of a cluster.
-func (c *connection) eachPrimary(ctx context.Context, do func(context.Context, client.Cmdable) error) error {
+func (c *connection) eachPrimary(ctx context.Context, do func(context.Context, *client.Client) error) error {
 	if c.cluster == nil {
-		return do(ctx, c)
+		return do(ctx, c.UniversalClient.(*client.Client))
 	}
-	return c.cluster.ForEachMaster(ctx, func(ctx context.Context, node *client.Client) error { return do(ctx, node) })
+	return c.cluster.ForEachMaster(ctx, do)
+}
+
+// primaryOf returns the server that takes the writes to a stream.
+func (c *connection) primaryOf(ctx context.Context, stream string) (*client.Client, error) {
+	if c.cluster == nil {
+		return c.UniversalClient.(*client.Client), nil
+	}
+	return c.cluster.MasterForKey(ctx, stream)
 }
 
 func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*connector, error) {
@@ -68,12 +75,6 @@ func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*c
 		PoolSize:        poolSize,
 		DialerRetries:   1,
 		DisableIdentity: true,
-	}
-
-	isSink := a.Group == ""
-	needsReplicas := isSink && !a.Has("replicas")
-	if needsReplicas && common.MasterName != "" {
-		return nil, errReplicasUndeclared
 	}
 
 	port := ":6379"
@@ -107,13 +108,11 @@ func newConnector(a *sink.Address, configure func(*client.UniversalOptions)) (*c
 	}
 
 	lifetime, cancel := context.WithCancel(context.Background())
-	return &connector{
-		options:       options,
-		isSink:        isSink,
-		needsReplicas: needsReplicas,
-		lifetime:      lifetime,
-		cancel:        cancel,
-	}, nil
+	cn := &connector{options: options, isSink: a.Group == "", lifetime: lifetime, cancel: cancel}
+	if a.Has("replicas") {
+		cn.replicas = new(a.Number("replicas"))
+	}
+	return cn, nil
 }
 
 // nameConnections names each connection "outbox" if the server allows that. The option ClientName
@@ -158,8 +157,8 @@ func (cn *connector) acquire(ctx context.Context) (*connection, error) {
 	return cn.current, nil
 }
 
-// connectSafely connects. For a sink, it returns an error if the servers could lose events that
-// they have confirmed. A source reads from any server, because that saves the events.
+// connectSafely connects. For a sink, it returns an error if the servers could evict events
+// that they have confirmed. A source reads from any server, because that saves the events.
 func (cn *connector) connectSafely(ctx context.Context) (*connection, error) {
 	c, err := cn.connect(ctx)
 	if err != nil || !cn.isSink {
@@ -167,30 +166,13 @@ func (cn *connector) connectSafely(ctx context.Context) (*connection, error) {
 	}
 	unwatch := cn.interruptOnClose(c)
 	defer unwatch()
-	c.eviction = queryEviction(ctx, c)
-	err = c.eviction.check()
-	if err == nil && cn.needsReplicas {
-		err = checkNoReplicas(ctx, c)
-	}
-	if err != nil {
+	c.survey = cn.takeSurvey(ctx, c)
+	if c.evictingPolicy != "" {
 		_ = c.Close()
-		return nil, err
+		return nil, fmt.Errorf("with maxmemory-policy %s, a full Redis deletes streams with their unread events: set it to noeviction", c.evictingPolicy)
 	}
-	go cn.watchEviction(c)
+	go cn.watch(c)
 	return c, nil
-}
-
-// checkNoReplicas returns an error if there is a replica to fail over to. A single server that
-// forbids INFO is taken to have none.
-func checkNoReplicas(ctx context.Context, c *connection) error {
-	if c.cluster != nil {
-		return c.cluster.ForEachSlave(ctx, func(context.Context, *client.Client) error { return errReplicasUndeclared })
-	}
-	replicas := infoField(c.Info(ctx, "replication").Val(), "connected_slaves")
-	if replicas != "" && replicas != "0" {
-		return errReplicasUndeclared
-	}
-	return nil
 }
 
 // release ends one use of c. If failed is true, it retires c, because the primary, the password or

@@ -9,8 +9,9 @@
 // Only the events of one destination wait if a key is forbidden, or is not a stream. The errors OOM
 // and MISCONF mean that the server's memory or disk is full.
 //
-// A sink reads maxmemory-policy from each primary when it connects, and then every 5 s. All events
-// wait while a primary has a memory limit and an allkeys-* policy. An inbox keeps reading.
+// A sink reads maxmemory-policy and the number of replicas from each primary when it connects, and
+// then every 5 s. All events wait while a primary has a memory limit and an allkeys-* policy, or
+// while the address leads to a replica. An inbox keeps reading.
 //
 // The guide lists the [size limits] above which an event becomes a dead letter.
 //

@@ -26,7 +26,7 @@ func SchemeWith(configure func(*client.UniversalOptions)) sink.Scheme {
 		Options: append([]sink.Option{
 			{Name: "stream", Default: "outbox.event.{aggregate_type}", Help: "the stream, with {aggregate_type}, {aggregate_id} or {type}"},
 			{Name: "maxlen", Default: "0", Help: "about how many entries a stream keeps; 0: all"},
-			{Name: "replicas", Default: "0", Help: "how many replicas must have an event before it counts as delivered; required with Sentinel, and in a cluster with replicas"},
+			{Name: "replicas", Default: "", Help: "how many replicas must have an event before it counts as delivered; default: those that are connected"},
 			{Name: "primary", Default: "", Help: "the name by which Sentinel knows the primary; the hosts are then those of the sentinels"},
 			{Name: "sentinel-password-file", Default: "", Help: "a file with the password of the sentinels"},
 			broker.Ordered, message.Format, sink.Group, sink.PasswordFile,
@@ -50,7 +50,6 @@ type redisSink struct {
 	connector *connector
 	stream    message.Template
 	maxLen    int64
-	replicas  int
 	form      message.Form
 	name      string
 
@@ -66,7 +65,6 @@ func open(a *sink.Address, source string, configure func(*client.UniversalOption
 		connector: connector,
 		stream:    stream,
 		maxLen:    int64(a.Number("maxlen")),
-		replicas:  a.Number("replicas"),
 		form:      message.NewForm("ce_", source, a.Choice("format", message.Formats...)),
 		name:      a.String(),
 	}

@@ -128,7 +128,7 @@ func (r *reader) scan(ctx context.Context) (names []string, err error) {
 		return []string{pattern}, nil
 	}
 	var mu sync.Mutex
-	err = r.conn.eachPrimary(ctx, func(ctx context.Context, server client.Cmdable) error {
+	err = r.conn.eachPrimary(ctx, func(ctx context.Context, server *client.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
 		keys := server.ScanType(ctx, 0, pattern, 1000, "stream").Iterator()
