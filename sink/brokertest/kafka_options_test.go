@@ -119,7 +119,7 @@ func wantOfAll(t *testing.T, what string, all []produced, holds func(produced) b
 	}
 }
 
-// Each producer option of franz-go works, or the sink refuses it.
+// Each producer option of franz-go works, or does not disturb the sink.
 func TestKafkaEveryProducerOption(t *testing.T) {
 	t.Parallel()
 	gzip, err := kgo.DefaultCompressor(kgo.GzipCompression())
@@ -156,14 +156,12 @@ func TestKafkaEveryProducerOption(t *testing.T) {
 		"TransactionalID":                     kgo.TransactionalID("billing"),
 		"UnknownTopicRetries":                 kgo.UnknownTopicRetries(1),
 	}
-	b := startFakeKafka(t)
 	for name, option := range ignored {
 		opts := []kgo.Opt{option, kgo.Rack("a")}
 		if name == "MaxProduceRequestsInflightPerBroker" {
 			opts = append(opts, kgo.DisableIdempotentWrite()) // franz-go demands that
 		}
-		_, err := sink.Parse(b.Address, sink.Options{Source: "/test", Schemes: []sink.Scheme{kafka.SchemeWith(opts...)}})
-		wantError(t, err, "kgo."+name+" has no effect")
+		wantOfAll(t, "sending without a transaction", produceWith(t, "", opts...), func(p produced) bool { return p.TransactionID == nil })
 	}
 
 	tested := []string{

@@ -52,28 +52,6 @@ func producerOptionsOf(client *kgo.Client) *producerOptions {
 	return o
 }
 
-// ignoredOptions are the options that only the client's own producer reads.
-var ignoredOptions = []string{
-	"AllowIdempotentProduceCancellation", "ManualFlushing", "MaxBufferedBytes", "MaxBufferedRecords",
-	"MaxProduceRequestsInflightPerBroker", "ProducerLinger", "RackAwarePartitioning", "RecordDeliveryTimeout",
-	"RecordRetries", "StreamingCompression", "TransactionTimeout", "TransactionalID", "UnknownTopicRetries",
-}
-
-// refuseIgnoredOptions returns an error if the program has changed one of the [ignoredOptions].
-func refuseIgnoredOptions(client *kgo.Client) error {
-	defaults, err := kgo.NewClient(kgo.ProducerLinger(0)) // it never connects
-	if err != nil {
-		return err
-	}
-	defer defaults.Close()
-	for _, name := range ignoredOptions {
-		if client.OptValue(name) != defaults.OptValue(name) {
-			return fmt.Errorf("kgo.%s has no effect, because the sink does not use the client's producer: remove it from SchemeWith", name)
-		}
-	}
-	return nil
-}
-
 // deliveryTimeout limits one delivery, including its retries.
 func (o *producerOptions) deliveryTimeout() time.Duration {
 	return minDeliveryTimeout + max(o.timeout-defaultRequestTimeout, 0)
