@@ -247,7 +247,7 @@ func TestAmbiguousAddresses(t *testing.T) {
 	}
 }
 
-// An address that can lose events, or their order, must declare that.
+// A sink that can lose the order of events must declare that. A source has no say in it.
 func TestRiskyAddresses(t *testing.T) {
 	t.Parallel()
 	nobody := fmt.Sprint("127.0.0.1:", freePort(t))
@@ -262,10 +262,7 @@ func TestRiskyAddresses(t *testing.T) {
 		_, err := sink.Parse(address, sink.Options{Schemes: schemes})
 		wantError(t, err, "?"+declaration)
 		openUnchecked(t, withOption(address, declaration))
-	}
-	for _, address := range []string{"kafka://%s/ev.{type}", "redis://%s?stream=ev.{type}"} {
-		_, err := openSource(fmt.Sprintf(address, nobody), zerolog.Nop())
-		wantError(t, err, "?ordered=false")
+		receive(t, address).end()
 	}
 	// One queue or stream can hold all the types.
 	openUnchecked(t, "amqp://"+nobody+"?key={type}")

@@ -111,7 +111,7 @@ func open(a *sink.Address, source string, configure func(*amqp.Config)) (*rabbit
 		err = errors.Join(err, errors.New("the default exchange takes no bindings: leave out the option create"))
 	}
 	queue := ""
-	if isSink := a.Group == ""; isSink && s.exchange == "" {
+	if s.exchange == "" {
 		queue = a.Text("key")
 	}
 	err = cmp.Or(err, broker.CheckOrder(a, queue))

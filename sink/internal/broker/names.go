@@ -32,9 +32,10 @@ var Ordered = sink.Option{
 }
 
 // CheckOrder returns an error if template spreads the events of one aggregate over several topics,
-// streams or queues, unless the address accepts that they lose their order.
+// streams or queues, unless the address accepts that they lose their order. A source always passes,
+// because the sender has chosen the destinations.
 func CheckOrder(a *sink.Address, template string) error {
-	if a.Yes(Ordered.Name) && strings.Contains(template, "{type}") {
+	if a.Yes(Ordered.Name) && a.Group == "" && strings.Contains(template, "{type}") {
 		return errors.New("with {type} in the destination, an aggregate's events lose their order: use {aggregate_type}, or accept that with ?ordered=false")
 	}
 	return nil
