@@ -159,7 +159,7 @@ func (s Scheme) parse(text string) (*Address, error) {
 			}
 			return nil, fmt.Errorf("%s:// has no option %s: there are %s", a.Scheme, shown, strings.Join(names, ", "))
 		}
-		if len(a.options[name]) > 1 {
+		if len(slices.Compact(a.options[name])) > 1 {
 			return nil, fmt.Errorf("%s: the address has the option %s more than once: keep one", a.servers(), name)
 		}
 	}

@@ -133,7 +133,7 @@ func TestRepeatedOption(t *testing.T) {
 	for query, repeated := range map[string]string{
 		"token=s3cret1":                 "",
 		"token=s3cret1&token=s3cret2":   "token",
-		"token=s3cret1&token=s3cret1":   "token",
+		"token=s3cret1&token=s3cret1":   "",
 		"token=s3cret1&%74oken=s3cret2": "token",
 		"token=s3cret1&token":           "token",
 		"token=s3cret1&group=s3cret2":   "group",
