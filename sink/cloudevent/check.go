@@ -59,7 +59,7 @@ func problemOf(e *event.Event, name string, value json.RawMessage) string {
 	case isNull(value), string(value) == `""`: // Both mean that the attribute is absent.
 	case !isValidName(name):
 		return "a name has only lower-case ASCII letters and digits"
-	case slices.Contains(reservedNames, name), relayNames[name] != "" && !repeatsField(e, name, textOf(value)):
+	case (slices.Contains(reservedNames, name) || relayNames[name] != "") && !repeatsField(e, name, textOf(value)):
 		return "the name is reserved"
 	case isNested(value):
 		return "a value is a string, a number or a boolean"
@@ -71,14 +71,11 @@ func problemOf(e *event.Event, name string, value json.RawMessage) string {
 
 // repeatsField reports whether the message of e has this attribute and value anyway.
 func repeatsField(e *event.Event, name, text string) bool {
-	switch name {
-	case "datacontenttype":
-		contentType, _ := Body(e)
-		return text == contentType
-	case event.KeyAttribute:
-		return text == sendableKey(e.OwnKey())
-	}
-	return false
+	sent := make(map[string]string)
+	sent["datacontenttype"], _ = Body(e)
+	bare := NewHeaders("")
+	bare.Each("", e, func(name, value string) { sent[name] = value })
+	return sent[name] == text
 }
 
 func unsendable(name, problem string) error {

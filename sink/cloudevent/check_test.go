@@ -61,14 +61,17 @@ func TestCheckAttributes(t *testing.T) {
 		return a
 	}
 	for attributes, passes := range map[event.Attributes]bool{
-		`{"tenant_id": null, "type": ""}`:         true,
-		`{"datacontenttype": "application/json"}`: true,
-		`{"aggregatekey": "42"}`:                  true,
-		"{\"a\": \"\xff\"}":                       false,
-		numbered(16, strings.Repeat("é", 31)):     true, // more than publishing allows
-		numbered(32, "x"):                         true,
-		numbered(33, "x"):                         false,
-		numbered(33, ""):                          true,
+		`{"tenant_id": null, "type": ""}`:           true,
+		`{"datacontenttype": "application/json"}`:   true,
+		`{"specversion": "1.0", "eventversion": 2}`: true,
+		`{"type": "PaymentSucceeded"}`:              true,
+		`{"type": "PaymentFailed"}`:                 false,
+		`{"aggregatekey": "42"}`:                    true,
+		"{\"a\": \"\xff\"}":                         false,
+		numbered(16, strings.Repeat("é", 31)):       true, // more than publishing allows
+		numbered(32, "x"):                           true,
+		numbered(33, "x"):                           false,
+		numbered(33, ""):                            true,
 	} {
 		e := newEvent()
 		e.AggregateID = event.AggregateID(e.AggregateType, "42")
