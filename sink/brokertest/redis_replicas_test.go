@@ -91,15 +91,18 @@ func TestRedisReplicaComesAndGoes(t *testing.T) {
 func TestRedisReplicaInItsInitialSync(t *testing.T) {
 	t.Parallel()
 	const slow = "120000000" // microseconds for each key
-	for state, delays := range map[string]struct{ save, load string }{"wait_bgsave": {slow, "0"}, "online": {"0", slow}} {
-		t.Run(state, func(t *testing.T) {
+	for name, c := range map[string]struct{ saveDelay, loadDelay, state string }{
+		"saving":  {slow, "0", ""}, // the name of this state depends on the version
+		"loading": {"0", slow, "online"},
+	} {
+		t.Run(name, func(t *testing.T) {
 			primary := startPrimary(t)
 			startReplica(t, primary)
 			awaitAnswer(t, primary, "OK", "set", "key", "value")
-			awaitAnswer(t, primary, "OK", "config", "set", "rdb-key-save-delay", delays.save)
-			syncing := startRedisWith(t, "--key-load-delay", delays.load)
+			awaitAnswer(t, primary, "OK", "config", "set", "rdb-key-save-delay", c.saveDelay)
+			syncing := startRedisWith(t, "--key-load-delay", c.loadDelay)
 			awaitAnswer(t, syncing, "OK", "replicaof", "127.0.0.1", primary.port())
-			awaitAnswer(t, primary, "port="+syncing.port()+",state="+state, "info", "replication")
+			awaitAnswer(t, primary, "port="+syncing.port()+",state="+c.state, "info", "replication")
 			must(t, open(t, primary.Address).Handle(t.Context(), newEvent("order")))
 			awaitAnswer(t, primary, "OK", "flushall") // ends the process that writes the snapshot
 		})
