@@ -77,6 +77,9 @@ func TestRedisReplicaComesAndGoes(t *testing.T) {
 	primary := startPrimary(t)
 	s := open(t, primary.Address)
 	replica := startReplica(t, primary)
+	// The sink tests MULTI whenever it connects, which it must do without waiting for an event.
+	awaitAnswer(t, primary, "cmdstat_multi:calls=2,", "info", "commandstats")
+	must(t, s.Handle(t.Context(), newEvent("order")))
 	replica.Freeze()
 	awaitFailure(t, s, "order", dispatch.ScopeReceiver, "0 of 1 replicas")
 	replica.Thaw()

@@ -29,8 +29,8 @@ type survey struct {
 	policyKnown, replicasKnown bool
 }
 
-// watch retires c once a primary can delete streams or has more replicas, so that the next delivery
-// goes through [connector.connectSafely]. It returns when c is no longer current.
+// watch connects again once a primary can delete streams or has more replicas. It returns when c is
+// no longer current.
 //
 // It ignores a replica that has left, because Sentinel may have just promoted that one. The next
 // WAIT then fails and retires c, by which time Sentinel names the new primary.
@@ -46,6 +46,10 @@ func (cn *connector) watch(c *connection) {
 		}
 	}
 	cn.retire(c)
+	next, err := cn.acquire(cn.lifetime) // now, because the next event may come during a failover
+	if err == nil {
+		cn.release(next, false)
+	}
 }
 
 func (s survey) isOutdatedBy(latest survey) bool {
