@@ -14,7 +14,10 @@ import (
 
 // samples are a value of each type that a field can have, apart from structs.
 var samples = []any{
-	"text", 42, 0.5, true, []string{"a"}, map[string]int{"a": 1}, json.RawMessage(`[1]`),
+	"text", 42, 0.5, true,
+	[]string{"a"},
+	map[string]int{"a": 1},
+	json.RawMessage(`[1]`),
 	time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
 }
 
