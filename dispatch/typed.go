@@ -17,9 +17,10 @@ var ErrDecode = eventdata.ErrDecode
 // that does not fit T, these events fail:
 //
 //   - A field looks renamed: an object at any depth has exactly as many unknown members as it lacks
-//     required fields, and one of those members is not empty and would fit into one of those fields.
-//     A field is required unless it is a pointer, or is tagged omitempty or omitzero. If T cannot
-//     be changed, take a json.RawMessage and decode it yourself, or use outbox.Definition.WithCodec.
+//     required fields, and one of those members is not empty and would fit into one of those
+//     fields. A field is required unless it is a pointer, or is tagged omitempty or omitzero. If T
+//     cannot be changed, take a json.RawMessage and decode it yourself, or use
+//     outbox.Definition.WithCodec.
 //   - T is a struct with a required field, and the data contains none of its fields. Such data
 //     usually comes from a misspelt envelope or an event of another type.
 //   - The data has members for a struct whose fields are all unexported.

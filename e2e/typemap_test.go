@@ -197,7 +197,8 @@ func tourOnPool(t *testing.T, options string, change typeMapChange) {
 	_, err := audit.Create(ctx, pool)
 	expect.NoError(t, err)
 
-	// Publish five events: in the three ways of a transaction, on a schedule, and through the inbox.
+	// Publish five events: in the three ways of a transaction, on a schedule, and through the
+	// inbox.
 	paid := outbox.Define[string]("Paid", "order")
 	var first int64
 	expect.NoError(t, pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) (err error) {

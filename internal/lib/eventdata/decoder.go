@@ -39,7 +39,8 @@ func decoderOf(t reflect.Type) *decoder {
 	parts := map[reflect.Type]*shape{}
 	d := &decoder{shape: buildShape(t, parts), refusal: jsontype.Decoding(t)}
 	for _, part := range parts {
-		// A map for the rest hides unknown members, and UnmarshalJSONFrom would inherit their rejection.
+		// A map for the rest hides unknown members, and UnmarshalJSONFrom would inherit their
+		// rejection.
 		if part.takesRest || reflect.PointerTo(part.t).Implements(reflect.TypeFor[jsonv2.UnmarshalerFrom]()) {
 			d.firstWay.Store(1)
 		}

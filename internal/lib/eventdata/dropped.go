@@ -64,8 +64,8 @@ func (s *shape) findDroppedInStruct(data *jsonscan.Scanner) *dropped {
 }
 
 // findRename looks for a rename in an object with unknown members. It must lack exactly as many
-// required fields, and the value of such a member must fit into such a field. Unequal numbers are no
-// evidence, because a struct may read only some members, and either side may have added a field.
+// required fields, and the value of such a member must fit into such a field. Unequal numbers are
+// no evidence, because a struct may read only some members, and either side may have added a field.
 func (s *shape) findRename(object []byte, present []bool, unknown int) *dropped {
 	missing := s.missing(present)
 	if len(missing) != unknown {

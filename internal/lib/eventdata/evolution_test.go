@@ -109,7 +109,8 @@ func decodeInto(r *rapid.T, target reflect.Type, data map[string]any) (text []by
 	return text, decoderOf(target).decode(e, reflect.New(target))
 }
 
-// A subscriber of any release reads the events of any other, as in a deploy, a rollback or a replay.
+// A subscriber of any release reads the events of any other, as in a deploy, a rollback or a
+// replay.
 func TestStructsGainLoseAndIgnoreFields(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {

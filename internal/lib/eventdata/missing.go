@@ -83,7 +83,8 @@ func (s *shape) checkSubject(e *event.Event, isEmpty bool) error {
 	present := make([]bool, len(s.fields))
 	dropsData := false
 	for name, value := range jsonscan.Members(e.Data) {
-		// In an envelope, each name resembles "version", "metadata" or "data". Only the last is this short.
+		// In an envelope, each name resembles "version", "metadata" or "data". Only the last is
+		// this short.
 		isData := mistake != "" && len(name) <= len(`"data"`)+1 && value[0] == '{'
 		if i := s.match(name); i >= 0 {
 			present[i] = true

@@ -61,7 +61,8 @@ func (s *Scanner) Indexes() iter.Seq[int] {
 	}
 }
 
-// endValue skips the value at start unless it has been consumed, and reports whether another follows.
+// endValue skips the value at start unless it has been consumed, and reports whether another
+// follows.
 func (s *Scanner) endValue(start int) bool {
 	if s.pos == start {
 		s.Value()

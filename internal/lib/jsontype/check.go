@@ -1,5 +1,5 @@
-// Package jsontype refuses the data that encoding/json would lose or alter. [Marshal] checks a value
-// that is about to be stored, and [Decoding] checks the type of a subscription.
+// Package jsontype refuses the data that encoding/json would lose or alter. [Marshal] checks a
+// value that is about to be stored, and [Decoding] checks the type of a subscription.
 package jsontype
 
 import (

@@ -248,8 +248,8 @@ func TestAMarshalerWithAPointerReceiverIsCalledEverywhere(t *testing.T) {
 	}
 }
 
-// A type is refused only if encoding/json cannot restore its values. If it is accepted, such a value
-// fails in encoding/json, or in package eventdata because a struct hides its data.
+// A type is refused only if encoding/json cannot restore its values. If it is accepted, such a
+// value fails in encoding/json, or in package eventdata because a struct hides its data.
 func TestDecodingAgreesWithEncodingJSON(t *testing.T) {
 	for _, s := range family(slices.Concat(leaves, byPointerOnly)) {
 		if s.text == "" {

@@ -16,8 +16,9 @@ import (
 var (
 	// plain encodes as [json.Marshal] does, but URLs stay readable in the table.
 	plain = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.EscapeForHTML(false))
-	// throughPointers also calls a marshaler with a pointer receiver for a value without an address,
-	// as in a map or an interface. json.Marshal skips that method, but always calls the unmarshaler.
+	// throughPointers also calls a marshaler with a pointer receiver for a value without an
+	// address, as in a map or an interface. json.Marshal skips that method, but always calls the
+	// unmarshaler.
 	throughPointers = jsonv2.JoinOptions(plain, jsonv2.WithMarshalers(jsonv2.MarshalToFunc(
 		func(encoder *jsontext.Encoder, pointer any) error {
 			if c := checkOf(reflect.TypeOf(pointer).Elem()); !c.hasMethod || !c.needsPointer {
@@ -46,7 +47,8 @@ func Marshal(data any) ([]byte, error) {
 	return text, refusal(defects)
 }
 
-// examine returns the defects by which v would lose data, or else the options that encode all of it.
+// examine returns the defects by which v would lose data, or else the options that encode all of
+// it.
 func examine(v reflect.Value) ([]defect, json.Options) {
 	if !v.IsValid() || !checkOf(v.Type()).needsSearch {
 		return nil, plain
