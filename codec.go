@@ -14,7 +14,8 @@ import (
 // functions must be safe for concurrent use. See [Definition.WithCodec].
 type Codec[T any] struct {
 	// Marshal returns data as JSON text. An error, a panic, or text that is not JSON fails the
-	// publish with an [InvalidMessageError].
+	// publish with an [InvalidMessageError]. If Marshal is nil, data is encoded and checked like
+	// [Message.Data].
 	Marshal func(data T) ([]byte, error)
 	// Unmarshal returns a new T, and must not modify text. It should ignore unknown fields, so that
 	// publishers can add some. Its error fails the attempt with [ErrDecode]. Only the error's type
@@ -41,6 +42,14 @@ type Codec[T any] struct {
 // package outboxtest. It is not used by [Typed], or by a [Message] that you fill in yourself.
 // Without UseProtoNames, a Typed handler would silently miss a field such as amount_cents.
 //
+// To turn off only the checks for missing fields, as for a struct of another module, leave out
+// Marshal. A renamed field then reads as zero:
+//
+//	outbox.Codec[Ticket]{Unmarshal: func(text []byte) (t Ticket, err error) {
+//		err = json.Unmarshal(text, &t)
+//		return t, err
+//	}}
+//
 // If events of this type are already stored in another format, give the data a new version when you
 // add the codec (see [LiftFrom]). Otherwise the codec could ignore fields of the stored events as
 // unknown, as protojson does with a oneof.
@@ -58,12 +67,12 @@ type Codec[T any] struct {
 // Package catalogue cannot see the fields of a version that uses the codec, so it neither lists
 // them nor checks them for changes.
 //
-// WithCodec panics if a function of c is nil. It also panics if a lift takes a protobuf message
-// other than T, because encoding/json would misread the output of protojson. Wrap such a message in
+// WithCodec panics if c.Unmarshal is nil. It also panics if a lift takes a protobuf message other
+// than T, because encoding/json would misread the output of protojson. Wrap such a message in
 // a type that has the methods MarshalJSON and UnmarshalJSON.
 func (d *Definition[T]) WithCodec(c Codec[T]) *Definition[T] {
-	if c.Marshal == nil || c.Unmarshal == nil {
-		panic(fmt.Sprintf("outbox: define %q: a codec needs both Marshal and Unmarshal", d.eventType))
+	if c.Unmarshal == nil {
+		panic(fmt.Sprintf("outbox: define %q: a codec needs Unmarshal", d.eventType))
 	}
 	for _, l := range d.lifts {
 		target, hasUnmarshaler := jsontype.Target(l.from)
@@ -97,7 +106,7 @@ func (c *codec[T]) Encode(data any) (text []byte, ok bool, err error) {
 
 // marshal encodes the data of a message, or the result of a lift.
 func (c *codec[T]) marshal(data T) ([]byte, error) {
-	if c == nil {
+	if c == nil || c.Marshal == nil {
 		return jsontype.Marshal(data)
 	}
 	text, err := c.Marshal(data)

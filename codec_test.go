@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/big"
+	"net/url"
 	"reflect"
 	"slices"
 	"strings"
@@ -110,11 +112,35 @@ func TestCodecFailures(t *testing.T) {
 	}
 
 	defer func() {
-		if got := fmt.Sprint(recover()); !strings.Contains(got, "needs both") {
+		if got := fmt.Sprint(recover()); !strings.Contains(got, "needs Unmarshal") {
 			t.Errorf("got the panic %s, want one for the missing Unmarshal", got)
 		}
 	}()
 	paidInCents.WithCodec(Codec[money]{Marshal: moneyCodec.Marshal})
+}
+
+func TestCodecWithoutMarshalTurnsOffOnlyTheChecksOfDecoding(t *testing.T) {
+	t.Parallel()
+	type ticket struct {
+		Price big.Int
+		Link  *url.URL
+		Label string
+	}
+	changed := Define[ticket]("Changed", "ticket").WithCodec(Codec[ticket]{Unmarshal: func(text []byte) (v ticket, err error) {
+		err = json.Unmarshal(text, &v)
+		return v, err
+	}})
+	if _, err := changed.Decode(&Event{Version: 1, Data: json.RawMessage(`{"Price": 1, "Title": "a"}`)}); err != nil {
+		t.Errorf("got %v, want no search for a rename", err)
+	}
+	text, _, err := changed.codec.Encode(ticket{Price: *big.NewInt(4200)})
+	if !strings.Contains(string(text), "4200") {
+		t.Errorf("got %s and %v, want the price", text, err)
+	}
+	err = Queue(t.Context(), &pgx.Batch{}, changed.Message(1, ticket{Link: &url.URL{User: url.User("jane")}}))
+	if !errors.Is(err, ErrInvalidMessage) {
+		t.Errorf("got %v, want a refusal of the login, which would be lost", err)
+	}
 }
 
 func TestCodecHidesOnlyItsVersionsFromTheCatalogue(t *testing.T) {

@@ -54,7 +54,7 @@ func LiftFrom[Old, New any](version int, lift func(Old) New) Lift {
 			var err error
 			lifted.Data, err = output.marshal(lift(data))
 			if err != nil {
-				return fmt.Errorf("lift data of version %d: %w", version, withoutMarshalerText(err, output != nil))
+				return fmt.Errorf("lift data of version %d: %w", version, withoutMarshalerText(err, output != nil && output.Marshal != nil))
 			}
 			lifted.Version = version + 1
 			return next.Handle(ctx, &lifted)

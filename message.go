@@ -39,7 +39,9 @@ type Message struct {
 	// U+FFFD. A real U+FFFD is stored. Outbox cannot tell the two apart if a MarshalJSON method or
 	// a [Codec] computes the text, or reads it from a struct that has a lock.
 	//
-	// A marshaler with a pointer receiver is always called, even where json.Marshal would skip it.
+	// A marshaler with a pointer receiver is called even where json.Marshal would skip it. What
+	// your own MarshalJSON method or a [Codec] writes is stored as it is, so there pass
+	// json.Marshal a pointer.
 	//
 	// Publishing rejects data with a part that encoding/json would not store. That is a struct with
 	// only unexported fields, or an unexported field with a json tag, unless they are empty. It is
