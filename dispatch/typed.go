@@ -23,7 +23,7 @@ var ErrDecode = eventdata.ErrDecode
 //     outbox.Definition.WithCodec.
 //   - T is a struct with a required field, and the data contains none of its fields. Such data
 //     usually comes from a misspelt envelope or an event of another type.
-//   - The data has members for a struct whose fields are all unexported.
+//   - The data has a value for a struct whose fields are all unexported.
 //   - The version is 2 or later, and T is a struct, or holds structs through pointers, slices,
 //     arrays or maps. Subscribe through an outbox.Definition, which knows the type of each version,
 //     or take a json.RawMessage and check the version yourself.

@@ -325,5 +325,5 @@ func TestAFieldThatStaysEmptyFailsTheEvent(t *testing.T) {
 		Name   struct{ upper }
 	}
 	_, err := accepts[invoice](t, `{"Number": 7, "Name": {"upper": "A"}}`, 1)
-	wantContains(t, "error", fmt.Sprint(err), "Name (struct { dispatch_test.upper }) would stay empty")
+	wantContains(t, "error", fmt.Sprint(err), "Name (struct { dispatch_test.upper }) has a value for a field that is not exported")
 }

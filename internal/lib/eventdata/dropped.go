@@ -3,6 +3,7 @@ package eventdata
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/outbox/outbox/internal/lib/jsonscan"
 	"github.com/outbox/outbox/internal/lib/jsontype"
@@ -44,6 +45,10 @@ func (s *shape) findDroppedInStruct(data *jsonscan.Scanner) *dropped {
 	for name := range data.Names() {
 		i := s.match(name)
 		if i < 0 {
+			if s.hides(name) {
+				return &dropped{reason: fmt.Sprintf("(%s) has a value for a field that is not exported: "+
+					`export it, add an UnmarshalJSON method, or tag the struct's field json:"-" if the handler does not need it`, s.t)}
+			}
 			unknown++
 			continue
 		}
@@ -53,14 +58,17 @@ func (s *shape) findDroppedInStruct(data *jsonscan.Scanner) *dropped {
 			return d
 		}
 	}
-	switch {
-	case unknown == 0:
+	if unknown == 0 {
 		return nil
-	case s.hidesData:
-		return &dropped{reason: fmt.Sprintf("(%s) would stay empty, because none of its fields is exported: "+
-			`export them, add an UnmarshalJSON method, or tag the field json:"-" if the handler does not need it`, s.t)}
 	}
 	return s.findRename(object, present, unknown)
+}
+
+// hides reports whether the unknown member with the quoted name is meant for an unexported field.
+func (s *shape) hides(quoted []byte) bool {
+	return s.hidesData || slices.ContainsFunc(s.hidden, func(f jsontype.Field) bool {
+		return strings.EqualFold(f.Name, jsonscan.Unquote(quoted))
+	})
 }
 
 // findRename looks for a rename in an object with unknown members. It must lack exactly as many

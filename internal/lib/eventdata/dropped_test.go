@@ -185,6 +185,17 @@ func TestAStructThatHidesItsDataFailsOnlyForData(t *testing.T) {
 			wantError(t, data, place.read(t, 1, data), want)
 		}
 	}
+
+	type entity struct {
+		Money
+		ID int
+	}
+	for data, want := range map[string]string{
+		`{"ID": 1}`: "", `{"ID": 1, "note": "a"}`: "", `{"ID": 1, "Cents": 4200}`: "a field that is not exported",
+	} {
+		wantError(t, data, read[entity](t, 1, data), want)
+		wantError(t, data, read[[]*entity](t, 1, "["+data+"]"), want)
+	}
 	_ = Money{}.cents
 }
 

@@ -56,7 +56,7 @@ func (s *shape) hasGap(v reflect.Value) bool {
 				return true
 			}
 		}
-		return s.hidesData
+		return s.hidesData || s.hidden != nil
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
 			if s.element.hasFields && s.element.hasGap(v.Index(i)) {

@@ -20,9 +20,10 @@ type shape struct {
 	element *shape // set for a slice, an array and a map
 
 	fields    []field
-	byKey     map[string]int // indexes into fields
-	takesRest bool           // whether a map receives the members that match no field
-	hidesData bool           // whether the struct can hold data, but has no field to receive it
+	byKey     map[string]int   // indexes into fields
+	takesRest bool             // whether a map receives the members that match no field
+	hidesData bool             // whether the struct can hold data, but has no field to receive it
+	hidden    []jsontype.Field // those of an embedded struct that has only unexported fields
 }
 
 // field is a field of a struct, or of a struct that it embeds.
@@ -52,8 +53,8 @@ func buildShape(t reflect.Type, begun map[reflect.Type]*shape) *shape {
 }
 
 func (s *shape) addFields(begun map[reflect.Type]*shape) {
-	receivers, hidesData := jsontype.Receivers(s.t)
-	s.hidesData = hidesData
+	var receivers []jsontype.Field
+	receivers, s.hidesData, s.hidden = jsontype.Receivers(s.t)
 	s.byKey = map[string]int{}
 	for _, declared := range receivers {
 		if declared.TakesRest {
@@ -84,7 +85,7 @@ func holdsStruct(t reflect.Type) bool {
 		return false
 	}
 	_, opaque := jsontype.Target(t)
-	receivers, hidesData := jsontype.Receivers(t)
+	receivers, hidesData, _ := jsontype.Receivers(t)
 	return opaque || len(receivers) > 0 || hidesData
 }
 

@@ -50,10 +50,14 @@ func Decoding(t reflect.Type) error {
 }
 
 // Receivers returns the fields of the struct t that encoding/json fills. hidesData is true if there
-// are none, although t can hold data.
-func Receivers(t reflect.Type) (fields []Field, hidesData bool) {
+// are none, although t can hold data. hidden are the fields of the embedded structs that hide
+// theirs.
+func Receivers(t reflect.Type) (fields []Field, hidesData bool, hidden []Field) {
 	l := decode.layoutOf(t)
-	return l.stored, l.hidesData
+	for _, d := range l.defects {
+		hidden = append(hidden, d.lost...)
+	}
+	return l.stored, l.hidesData, hidden
 }
 
 // walk calls visit once for t, and for each type that encoding/json reaches from it.

@@ -78,7 +78,7 @@ func TestStructWithOnlyHiddenDataIsNoticed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			target, _ := Target(reflect.TypeOf(data))
-			if _, hidesData := Receivers(target); !hidesData && Decoding(target) == nil {
+			if _, hidesData, _ := Receivers(target); !hidesData && Decoding(target) == nil {
 				t.Error("got no refusal and no hidden data, want either, because a handler would get an empty value")
 			}
 		})

@@ -261,7 +261,6 @@ func TestDecodingAgreesWithEncodingJSON(t *testing.T) {
 		refusal := Decoding(s.value.Type())
 		noticed := refusal != nil || failure != nil
 		decode.walk(s.value.Type(), "", map[reflect.Type]bool{}, func(_ string, l layout) {
-			// The private field of an embedded base is skipped like a struct's own.
 			noticed = noticed || l.hidesData || slices.ContainsFunc(l.defects, func(d defect) bool { return d.fault == omitted })
 		})
 		if restored == noticed {
