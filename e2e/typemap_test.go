@@ -186,6 +186,30 @@ func TestPoolWithAChangedTypeMap(t *testing.T) {
 	}
 }
 
+func TestTransactionalHandlersOnAPoolThatReadsIntegersAsStrings(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Database(t)
+	pool := poolWithTypeMap(t, db.URL, setCodec("int8", pgtype.TextCodec{}))
+	paid := outbox.Define[string]("Paid", "order")
+	id, err := outbox.PublishWithoutTransaction(t.Context(), db.Pool, paid.Message(1, "é"))
+	expect.NoError(t, err)
+	publicID, err := outbox.LookupPublicID(t.Context(), db.Pool, id)
+	expect.NoError(t, err)
+
+	w, err := outbox.NewWorker(configure(t, outbox.Config{Pool: pool, Log: zerolog.Nop()}))
+	expect.NoError(t, err)
+	var handled atomic.Int32
+	handle := func(_ context.Context, _ pgx.Tx, e *outbox.Event, _ string) error {
+		handled.Add(1)
+		expect.Equal(t, "the public id", e.PublicID, publicID)
+		return nil
+	}
+	expect.NoError(t, errors.Join(paid.SubscribeTx(w, "tx", pool, handle), paid.SubscribeTxBatch(w, "shared", pool, handle)))
+	_, err = w.Drain(t.Context())
+	expect.NoError(t, err)
+	expect.Equal(t, "calls", handled.Load(), 2)
+}
+
 // tourOnPool uses each part of Outbox that takes a service's pool or transaction.
 func tourOnPool(t *testing.T, options string, change typeMapChange) {
 	ctx := t.Context()

@@ -156,10 +156,11 @@ type receipt struct {
 func readReceipt(ctx context.Context, row pgx.Row) (r receipt, err error) {
 	e, _ := event.FromContext(ctx)
 	var namespace uuid.UUID
-	var isFirstDelivery sql.NullBool // NULL if the id belongs to another event
-	var serverStart int64
+	var isFirstDelivery sql.NullBool    // NULL if the id belongs to another event
+	var serverStart, txID sql.NullInt64 // These also take the text of a service's own codec.
 	var server pgsession.Server
-	err = row.Scan(&namespace, &isFirstDelivery, &serverStart, &server.Recovered, &r.txID, &r.defaultIsolation)
+	err = row.Scan(&namespace, &isFirstDelivery, &serverStart, &server.Recovered, &txID, &r.defaultIsolation)
+	r.txID = txID.Int64
 	if err != nil {
 		return r, publish.Explain("complete", "EXECUTE on function events.outbox_complete", err)
 	}
@@ -170,7 +171,7 @@ func readReceipt(ctx context.Context, row pgx.Row) (r receipt, err error) {
 		return r, errors.New("complete: the transaction is not in the database that the event comes from")
 	}
 
-	server.Started = time.UnixMicro(serverStart)
+	server.Started = time.UnixMicro(serverStart.Int64)
 	if !isFirstDelivery.Valid || pgsession.ServerChanged(ctx, server) {
 		return r, errRestarted
 	}
