@@ -143,7 +143,9 @@ func TestFetchPageSnapshot(t *testing.T) {
 	)
 	writer := d.Connect(t)
 	written := make(chan error, 1)
-	go func() {
+	var writing sync.WaitGroup
+	defer writing.Wait() // The reader can see the last commit while the writer still uses its connection.
+	writing.Go(func() {
 		for i := range pairs {
 			_, err := writer.Exec(t.Context(), `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload)
 				SELECT id, 'order', gen_random_uuid(), 'Placed', '{}' FROM unnest(ARRAY[$1::bigint, $2]) id`, i+1, cursor+i+1)
@@ -153,7 +155,7 @@ func TestFetchPageSnapshot(t *testing.T) {
 			}
 		}
 		written <- nil
-	}()
+	})
 	reader := d.Connect(t)
 	for seen := 0; seen < pairs; {
 		below, rows := fetchPage(t, reader, func(p *eventsdb.FetchPageParams) {
