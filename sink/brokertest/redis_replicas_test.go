@@ -112,6 +112,18 @@ func TestRedisReplicaInItsInitialSync(t *testing.T) {
 	}
 }
 
+// A replica that has just loaded the snapshot looks the same to the primary, and can be promoted.
+func TestRedisWaitsForAnOnlyReplicaWithoutAnOffset(t *testing.T) {
+	t.Parallel()
+	primary := startPrimary(t)
+	awaitAnswer(t, primary, "OK", "set", "key", "value")
+	loading := startRedisWith(t, "--key-load-delay", "120000000") // microseconds for each key
+	awaitAnswer(t, loading, "OK", "replicaof", "127.0.0.1", primary.port())
+	awaitAnswer(t, primary, "port="+loading.port()+",state=online,offset=0", "info", "replication")
+	awaitAnswer(t, primary, "OK", "set", "key", "changed")
+	wantWaiting(t, openUnchecked(t, primary.Address).Handle(t.Context(), newEvent("order")), dispatch.ScopeReceiver, "0 of 1 replicas")
+}
+
 func TestRedisReplicasCannotBeAwaited(t *testing.T) {
 	t.Parallel()
 	const unchecked = "whether a failover can lose events"

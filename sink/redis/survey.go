@@ -107,7 +107,9 @@ func (cn *connector) replicasOf(ctx context.Context, server *client.Client) (n i
 	info := server.Info(ctx, "replication").Val()
 	n = strings.Count(info, "state=online,")
 	if infoField(info, "master_repl_offset") != "0" {
-		n -= strings.Count(info, "state=online,offset=0,") // these still load the snapshot
+		// A replica at offset 0 may still load the snapshot, or may be ready for a promotion. So it
+		// is left out only if the sink has another one to wait for.
+		n = max(n-strings.Count(info, "state=online,offset=0,"), min(n, 1))
 	}
 	if n > 0 && server.Wait(ctx, 0, time.Millisecond).Err() != nil {
 		return 0, false
