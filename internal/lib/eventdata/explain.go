@@ -2,6 +2,7 @@ package eventdata
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -73,19 +74,8 @@ func (s *shape) failingPart(value []byte) (at step, part *shape, partValue []byt
 
 // describe names the JSON type of value.
 func describe(value []byte) string {
-	switch value[0] {
-	case '"':
-		return "a string"
-	case '{':
-		return "an object"
-	case '[':
-		return "an array"
-	case 't', 'f':
-		return "a boolean"
-	case 'n':
-		return "a null"
-	}
-	return "a number"
+	byStart := map[byte]string{'"': "a string", '{': "an object", '[': "an array", 't': "a boolean", 'f': "a boolean", 'n': "a null"}
+	return cmp.Or(byStart[value[0]], "a number")
 }
 
 // mismatchIn returns the detail to append for the error of code that decodes a t itself. It is
