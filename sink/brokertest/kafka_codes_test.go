@@ -24,9 +24,9 @@ func TestKafkaErrorCodes(t *testing.T) {
 	t.Parallel()
 	effects := map[string][]int16{
 		"dead letter": {10, 18},
-		"attempt":     {17, 32, 87},
+		"attempt":     {17, 87},
 		"ambiguous":   {2, 43, 44},
-		"topic waits": {3, 5, 6, 7, 9, 19, 20, 29, 74, 75, 100, 103},
+		"topic waits": {3, 5, 6, 7, 9, 19, 20, 29, 32, 74, 75, 100, 103},
 		"slower":      {89},
 	}
 	b := startFakeKafka(t)

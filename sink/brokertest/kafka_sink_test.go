@@ -77,7 +77,7 @@ func awaitFailure(t *testing.T, s sink.Sink, aggregateType string, scope dispatc
 // Kafka forgets a producer whose last record has a timestamp of more than a day ago. The user may
 // not read the topic's limit, so Kafka refuses batches of valid records too.
 func sinkForgottenProducer(t *testing.T, c cluster, name string) {
-	address := c.addUser(t, name, "TOPIC") + "&max-bytes=40000"
+	address := c.addUser(t, name, "TOPIC") + "&max-bytes=40000&timestamp=occurred"
 	c.grant(t, acl(name, kadm.OpWrite).Topics(name).ResourcePatternType(kadm.ACLPatternPrefixed))
 	postdate := func(e *event.Event) { e.OccurredAt = time.Now().Add(2 * time.Hour) }
 	for seed := range uint64(9) {
@@ -265,7 +265,7 @@ func sinkTopicsByType(t *testing.T, c cluster, name string) {
 			e.Type = fmt.Sprint(i % 2)
 		}
 		events[2*refused].OccurredAt = time.Now().Add(2 * time.Hour)
-		sendAsWorker(t, open(t, c.url(prefix+"{type}?ordered=false")), events)
+		sendAsWorker(t, open(t, c.url(prefix+"{type}?ordered=false&timestamp=occurred")), events)
 		checkArrived(t, c.read(t, prefix+"0"), refused)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/installed"
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/sink"
+	"github.com/outbox/outbox/sink/kafka"
 )
 
 // ask sends a request to a broker.
@@ -141,33 +143,75 @@ func compactedTopics(t *testing.T, server, prefix string) {
 	sendUntilTaken(t, s, newEvent("only"))
 }
 
+// Kafka counts retention from a record's timestamp, so no event's age may shorten it by default.
+// Consumers and the inbox still get the event's own time.
 func TestKafkaTimestamp(t *testing.T) {
 	t.Parallel()
 	b := startKafka(t)
-	const day = 24 * time.Hour // The topics keep a record for seven days.
-	for topic, c := range map[string]struct {
-		option       string
-		age          time.Duration
-		wantOccurred bool
-	}{
-		"recent":   {"", 3 * day, true},
-		"old":      {"", 5 * day, false},
-		"occurred": {"&timestamp=occurred", 5 * day, true},
-		"sent":     {"&timestamp=sent", day, false},
+	const day = 24 * time.Hour
+	ages := []time.Duration{time.Minute, 2 * day, 5 * day, 400 * day, -30 * time.Minute}
+	for topic, options := range map[string]string{
+		"default":    "",
+		"sent":       "&timestamp=sent",
+		"structured": "&format=structured",
+		"debezium":   "&key-converter=string&value-converter=string",
+		"occurred":   "&timestamp=occurred",
 	} {
-		e := newEvent("order")
-		e.OccurredAt = time.Now().Add(-c.age).Truncate(time.Second)
-		s := open(t, "kafka://"+b.server+"/"+topic+"?create=true"+c.option)
-		sendUntilTaken(t, s, e)
+		address := "kafka://" + b.server + "/" + topic + "?create=true"
+		events := numbered(len(ages), 1, "order")
+		for i, e := range events {
+			e.OccurredAt = time.Now().Add(-ages[i]).Truncate(time.Second)
+		}
+		before := time.Now().Truncate(time.Millisecond)
+		sendAsWorker(t, open(t, address+options), events)
+		after := time.Now()
+
 		client, err := kgo.NewClient(kgo.SeedBrokers(b.server), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond))
 		must(t, err)
-		fetched := client.PollFetches(t.Context())
-		client.Close()
-		must(t, fetched.Err())
-		at := fetched.Records()[0].Timestamp
-		if at.Equal(e.OccurredAt) != c.wantOccurred || at.Before(e.OccurredAt) {
-			t.Errorf("%s: the timestamp is %s for an event of %s", topic, at, e.OccurredAt)
+		var records []*kgo.Record
+		for len(records) < len(events) {
+			fetched := client.PollFetches(t.Context())
+			must(t, fetched.Err())
+			records = append(records, fetched.Records()...)
 		}
+		client.Close()
+		inbox := receive(t, address)
+		inbox.await(t, len(events))
+		inbox.end()
+		for i, e := range events {
+			from, to := before, after
+			if topic == "occurred" {
+				from, to = e.OccurredAt, e.OccurredAt
+			}
+			if at := records[i].Timestamp; at.Before(from) || at.After(to) {
+				t.Errorf("%s: an event of %s has the timestamp %s, want %s to %s", topic, e.OccurredAt, at, from, to)
+			}
+			if at := inbox.arrived[i].Time; !at.Equal(e.OccurredAt) {
+				t.Errorf("%s: the inbox has the time %s for an event of %s", topic, at, e.OccurredAt)
+			}
+		}
+	}
+	_, err := sink.Parse(b.Address+"&timestamp=auto", sink.Options{Schemes: []sink.Scheme{kafka.Scheme}})
+	wantError(t, err, `option timestamp: "auto" is not one of sent, occurred`)
+}
+
+// A refused timestamp is the event's fault only if it is the event's own time.
+func TestKafkaRefusedTimestamp(t *testing.T) {
+	t.Parallel()
+	b := startFakeKafka(t)
+	createTopic(t, b.server, "strict", 1, "20000")
+	b.kafka.ControlKey(kmsg.Produce.Int16(), func(request kmsg.Request) (kmsg.Response, error, bool) {
+		b.kafka.KeepControl()
+		return refusal(request.(*kmsg.ProduceRequest), kerr.InvalidTimestamp), nil, true
+	})
+	address := "kafka://" + b.server + "/strict"
+	for _, err := range sendAll(t, open(t, address), numbered(4, 2, "order")...) {
+		wantWaiting(t, err, dispatch.ScopeDestination, "clock")
+	}
+	err := open(t, address+"?timestamp=occurred").Handle(t.Context(), newEvent("order"))
+	wantError(t, err, "?timestamp=sent")
+	if got := effectOf(t, err); got != "attempt" {
+		t.Errorf("the effect is %q, want an attempt: %v", got, err)
 	}
 }
 

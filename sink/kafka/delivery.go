@@ -81,7 +81,6 @@ func (d *delivery) nextBatches(ctx context.Context) []*batch {
 	}
 	topics := s.describeTopics(ctx, slices.Collect(maps.Keys(names)))
 
-	now := time.Now()
 	batches := make(map[partition]*batch)
 	for _, o := range d.records {
 		r := o.record
@@ -105,7 +104,6 @@ func (d *delivery) nextBatches(ctx context.Context) []*batch {
 			o.err = dispatch.Blocked(fmt.Errorf("produce to %s: %w", s.name, compactedTopic(r.Topic)))
 			continue
 		}
-		r.Timestamp = s.timestamps.choose(r.Timestamp, now, t.retention)
 		err := s.options.assign(r, t)
 		if err != nil {
 			o.err = s.classify(r, err)

@@ -11,10 +11,8 @@
 // within 5 s, and each key moves at most once. With ?create=true, the brokers create missing topics
 // if auto.create.topics.enable is on.
 //
-// A record's timestamp is the time when the event occurred. Kafka measures retention from it, so an
-// event that is older than half the topic's retention gets the time of sending instead. With
-// ?timestamp=occurred or ?timestamp=sent, all records get that one time. Kafka 4 refuses a
-// timestamp that is more than an hour ahead.
+// A record's timestamp is the time of sending, because Kafka counts retention from it. With
+// ?timestamp=occurred it is the event's time, which Kafka 4 refuses if it is over an hour ahead.
 //
 // # Failures
 //
@@ -67,10 +65,9 @@
 //
 // The guide lists the [privileges] that ?create=true needs.
 //
-// The sink reads cleanup.policy, retention.ms and max.message.bytes at first use and every five
-// minutes, which requires the permission DescribeConfigs. Without that permission, the sink assumes
-// a retention of seven days, and cannot detect compaction. It also has to split a batch in half
-// whenever Kafka refuses the batch as too large, which is slower but keeps the order.
+// The sink reads cleanup.policy and max.message.bytes at first use and every five minutes, which
+// requires the permission DescribeConfigs. Without it, the sink cannot detect compaction, and
+// halves each batch that Kafka refuses as too large, which is slower but keeps the order.
 //
 // # Why the sink has its own producer
 //

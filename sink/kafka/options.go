@@ -65,7 +65,7 @@ func eachHook[H kgo.Hook](o *producerOptions, call func(H)) {
 	}
 }
 
-// begin completes a new record.
+// begin completes a new record. Its timestamp is the time of sending, unless it has one.
 func (o *producerOptions) begin(ctx context.Context, r *kgo.Record) {
 	r.Context = ctx
 	if r.Timestamp.IsZero() {

@@ -11,20 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-const (
-	// defaultRetention is Kafka's default for retention.ms.
-	defaultRetention = 7 * 24 * time.Hour
-	// settingsMaxAge is long, because a broker logs each request that the user may not make.
-	settingsMaxAge = 5 * time.Minute
-)
+// settingsMaxAge is long, because a broker logs each request that the user may not make.
+const settingsMaxAge = 5 * time.Minute
 
 // settings holds the parts of a topic's configuration that concern the sink.
 type settings struct {
 	readAt time.Time
 	// maxBytes limits a whole batch.
-	maxBytes int
-	// retention is zero if the timestamp that the sink sets does not affect a record's deletion.
-	retention time.Duration
+	maxBytes  int
 	compacted bool
 }
 
@@ -77,18 +71,10 @@ func (s *kafkaSink) parseSettings(topic string, configs []kmsg.DescribeConfigsRe
 	}
 	read := settings{
 		maxBytes:  min(int(s.options.maxBatchBytes(topic)), s.options.maxWriteBytes-requestOverhead),
-		retention: defaultRetention,
 		compacted: strings.Contains(values["cleanup.policy"], "compact"),
 	}
 	if n, err := strconv.Atoi(values["max.message.bytes"]); err == nil {
 		read.maxBytes = min(read.maxBytes, n)
-	}
-	if text, ok := values["retention.ms"]; ok {
-		retention, _ := time.ParseDuration(text + "ms") // 0 if it overflows a Duration
-		read.retention = max(retention, 0)
-	}
-	if values["message.timestamp.type"] == "LogAppendTime" || values["cleanup.policy"] == "compact" {
-		read.retention = 0
 	}
 	return read
 }
@@ -96,23 +82,4 @@ func (s *kafkaSink) parseSettings(topic string, configs []kmsg.DescribeConfigsRe
 // compactedTopic describes why the sink does not send to a compacted topic.
 func compactedTopic(name string) error {
 	return fmt.Errorf("topic %s is compacted, so Kafka keeps only each aggregate's last event: set cleanup.policy=delete, or accept that with ?compacted=true", name)
-}
-
-// timestamps is the option ?timestamp=.
-type timestamps string
-
-const (
-	autoTimestamps     timestamps = "auto"
-	occurredTimestamps timestamps = "occurred"
-	sentTimestamps     timestamps = "sent"
-)
-
-// choose returns the timestamp of a record. By default, an event that has used up half of its
-// topic's retention gets the present time, or Kafka could delete it before anybody has read it.
-func (ts timestamps) choose(occurred, now time.Time, retention time.Duration) time.Time {
-	old := retention > 0 && now.Sub(occurred) > retention/2
-	if ts == sentTimestamps || ts == autoTimestamps && old {
-		return now
-	}
-	return occurred
 }

@@ -76,7 +76,7 @@ func receive(a *sink.Address, userOpts []kgo.Opt) (sink.Source, error) {
 		kgo.KeepControlRecords(),
 		// This bounds memory, since the client prefetches one response.
 		kgo.FetchMaxBytes(8 << 20),
-		// The default resets by timestamp, but records carry the time at which the event occurred.
+		// The default resets by timestamp, but a record can have the time when its event occurred.
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 	}
 	if pattern := topic.Pattern("*"); strings.Contains(pattern, "*") {
