@@ -258,6 +258,48 @@ func TestRedisEviction(t *testing.T) {
 	}
 }
 
+// Other servers have policies that a local Redis does not accept, so its answers are rewritten.
+func TestRedisPolicyNames(t *testing.T) {
+	t.Parallel()
+	b := startRedisWith(t, "--maxmemory-policy", "volatile-random")
+	for _, c := range []struct {
+		policy, limit string
+		waits         bool
+	}{
+		{"optimistic-volatile", "1gb", true}, // Upstash
+		{"optimistic-volatile", "0", true},
+		{"eviction", "1gb", true},    // Dragonfly as a cache
+		{"allkeys-lrm", "1gb", true}, // Redis 8.6
+		{"smart", "1gb", true},
+		{"allkeys-lrm", "0", false},
+		{"volatile-lfu", "1gb", false},
+		{"volatile-lrm", "1gb", false},
+	} {
+		awaitAnswer(t, b, "OK", "config", "set", "maxmemory", c.limit)
+		// The replacement takes its room from the next line of INFO, which the sink does not read.
+		const from = "volatile-random\r\nallocator_frag_ratio"
+		to := c.policy + "\r\n"
+		to += strings.Repeat("x", len(from)-len(to))
+		s, _ := openWith(t, b.Address, redis.SchemeWith(func(o *redisclient.UniversalOptions) {
+			o.Dialer = func(_ context.Context, network, address string) (net.Conn, error) {
+				conn, err := net.Dial(network, address)
+				return rewrittenAnswers{conn, strings.NewReplacer(from, to)}, err
+			}
+		}))
+		for _, err := range []error{s.(sink.Checker).Check(t.Context()), s.Handle(t.Context(), newEvent("order"))} {
+			if !c.waits {
+				must(t, err)
+				continue
+			}
+			wantError(t, err, "maxmemory-policy "+c.policy)
+			wantError(t, err, "set it to noeviction")
+		}
+	}
+	if entries := b.Read(t); len(entries) != 3 {
+		t.Errorf("the stream has %d entries, want one for each safe policy", len(entries))
+	}
+}
+
 // A running sink follows the policy in both directions, also behind Sentinel.
 func TestRedisEvictionChanges(t *testing.T) {
 	t.Parallel()

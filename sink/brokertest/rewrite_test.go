@@ -25,3 +25,11 @@ type rewritten struct {
 func (c rewritten) Write(data []byte) (int, error) {
 	return c.Conn.Write([]byte(c.replacer.Replace(string(data))))
 }
+
+// rewrittenAnswers replaces strings in a server's answers with others of the same length.
+type rewrittenAnswers rewritten
+
+func (c rewrittenAnswers) Read(data []byte) (int, error) {
+	n, err := c.Conn.Read(data)
+	return copy(data, c.replacer.Replace(string(data[:n]))), err
+}

@@ -169,7 +169,7 @@ func (cn *connector) connectSafely(ctx context.Context) (*connection, error) {
 	c.survey = cn.takeSurvey(ctx, c)
 	if c.evictingPolicy != "" {
 		_ = c.Close()
-		return nil, fmt.Errorf("with maxmemory-policy %s, a full Redis deletes streams with their unread events: set it to noeviction", c.evictingPolicy)
+		return nil, fmt.Errorf("with maxmemory-policy %s, a full Redis can delete streams with their unread events: set it to noeviction, or turn off the service's eviction or cache mode", c.evictingPolicy)
 	}
 	go cn.watch(c)
 	return c, nil

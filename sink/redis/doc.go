@@ -10,8 +10,8 @@
 // and MISCONF mean that the server's memory or disk is full.
 //
 // A sink reads maxmemory-policy and the number of replicas from each primary when it connects, and
-// then every 5 s. All events wait while a primary has a memory limit and an allkeys-* policy, or
-// while the address leads to a replica. An inbox keeps reading.
+// then every 5 s. All events wait while the address leads to a replica, or a primary has a policy
+// other than noeviction, volatile-*, or allkeys-* without a memory limit. An inbox keeps reading.
 //
 // The guide lists the [size limits] above which an event becomes a dead letter.
 //

@@ -80,9 +80,9 @@ func (cn *connector) takeSurvey(ctx context.Context, c *connection) survey {
 	return all
 }
 
-// evictingPolicy returns a server's policy if that can delete streams. It tries INFO first, because
-// managed services forbid CONFIG. The volatile-* policies are harmless: they evict only keys with
-// an expiry, and the sink sets none.
+// evictingPolicy returns a server's policy unless that is known to keep streams: services have
+// their own names for evicting ones. The volatile-* policies evict only keys with an expiry, and
+// the sink sets none. It tries INFO first, because managed services forbid CONFIG.
 func evictingPolicy(ctx context.Context, server *client.Client) (_ string, known bool) {
 	info, err := server.Info(ctx, "memory").Result()
 	policy := infoField(info, "maxmemory_policy")
@@ -92,10 +92,11 @@ func evictingPolicy(ctx context.Context, server *client.Client) (_ string, known
 		policy = settings["maxmemory-policy"]
 		limit = settings["maxmemory"]
 	}
-	if strings.HasPrefix(policy, "allkeys-") && limit != "0" {
-		return policy, true
+	unlimited := strings.HasPrefix(policy, "allkeys-") && limit == "0" // a service can have another limit
+	if policy == "noeviction" || strings.HasPrefix(policy, "volatile-") || unlimited {
+		return "", true
 	}
-	return "", policy != ""
+	return policy, policy != ""
 }
 
 // replicasOf counts the replicas that have finished their initial sync, unless the address declares
