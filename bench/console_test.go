@@ -138,7 +138,7 @@ func timeWholeSearch(b *testing.B, pool *pgxpool.Pool) {
 
 func newConsole(b *testing.B, pool *pgxpool.Pool) *console.Console {
 	b.Helper()
-	c, err := console.New(console.Config{DB: pool, Actions: true})
+	c, err := console.New(console.Config{DB: pool, CallersAuthenticated: true, Actions: true})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -1,12 +1,9 @@
 // Package console is a web interface in which operators check the health of an outbox and fix
 // failed deliveries. `outbox run --admin-addr` and `outbox console` serve it. A service can also
-// mount it behind its own authentication:
+// mount it under any path prefix, for the users that [Config].User names:
 //
-//	c, err := console.New(console.Config{DB: pool, Actions: true, User: nameOfUser})
-//	mux.Handle("/ops/outbox/", http.StripPrefix("/ops/outbox", requireOperator(c)))
-//
-// The console works under any path prefix. It has no authentication of its own: anyone who can
-// reach the handler can read the events.
+//	c, err := console.New(console.Config{DB: pool, Actions: true, User: operatorName})
+//	mux.Handle("/ops/outbox/", http.StripPrefix("/ops/outbox", c))
 //
 // Pages are rendered on the server from the results of the packages in internal/operate, and use
 // their terms. A delivery (admin.Part) is one event for one subscriber. An action is a change that
@@ -25,6 +22,7 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -46,7 +44,8 @@ const (
 	PayloadsHidden Payloads = "hidden"
 )
 
-// Config configures a [Console]. DB is required.
+// Config configures a [Console]. DB is required. Without User or CallersAuthenticated, the console
+// responds to every request with 503.
 type Config struct {
 	// DB is the pool of the outbox's database. Rendering a page uses one connection for a few
 	// milliseconds. A read-only role can view pages but not run actions: see
@@ -63,10 +62,12 @@ type Config struct {
 	Payloads Payloads
 	// Label is shown next to the database name, for example "production". Defaults to no label.
 	Label string
-	// User returns the name of the user who sent a request. The name is recorded with each action,
-	// in the database and the log. Defaults to the HTTP basic authentication user, or else the
-	// client's network address.
+	// User returns the name of the operator who sent a request, or "" to refuse it with 403. The
+	// name is recorded with each action, in the database and the log.
 	User func(*http.Request) string
+	// CallersAuthenticated declares that your program lets only operators reach the console. User
+	// then defaults to the HTTP basic authentication user, or else the client's network address.
+	CallersAuthenticated bool
 	// Version is the version shown in the page footer. Defaults to none.
 	Version string
 	// Log receives a line for each action, with the user's name. By default, only warnings are
@@ -81,6 +82,7 @@ type Console struct {
 	diagnoses diagnosisCache
 	live      livePages
 	origin    *http.CrossOriginProtection
+	logNoUser sync.Once
 }
 
 // New returns a console. If cfg is invalid, the error lists every problem.
@@ -97,7 +99,7 @@ func New(cfg Config) (*Console, error) {
 	default:
 		errs = append(errs, errors.New("console: Payloads must be shown, asked or hidden"))
 	}
-	if cfg.User == nil {
+	if cfg.User == nil && cfg.CallersAuthenticated {
 		cfg.User = userOf
 	}
 	return &Console{cfg: cfg, origin: http.NewCrossOriginProtection()}, errors.Join(errs...)
@@ -184,6 +186,17 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
+
+	if c.cfg.User == nil {
+		const reason = "the console admits nobody: set User in its console.Config, or CallersAuthenticated if the program authenticates callers itself"
+		c.logNoUser.Do(func() { c.cfg.Log.Warn().Str("address", r.RemoteAddr).Str("error", reason).Msg("console_refused") })
+		http.Error(w, reason, http.StatusServiceUnavailable)
+		return
+	}
+	if c.cfg.User(r) == "" {
+		http.Error(w, "log in as an operator to use the console", http.StatusForbidden)
+		return
+	}
 
 	// Add the prefix's trailing slash, which relative links depend on.
 	if original, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && !strings.HasSuffix(original, "/") {

@@ -377,7 +377,7 @@ func TestAttacks(t *testing.T) {
 // TestPrefix opens the console without the slash at the end of its prefix.
 func TestPrefix(t *testing.T) {
 	t.Parallel()
-	c, err := console.New(console.Config{DB: pgtest.Database(t).Pool})
+	c, err := console.New(console.Config{DB: pgtest.Database(t).Pool, CallersAuthenticated: true})
 	if err != nil {
 		t.Fatal(err)
 	}

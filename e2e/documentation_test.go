@@ -83,7 +83,7 @@ func sendReceipt(ctx context.Context, id uuid.UUID, p Payment) error { return ni
 
 func mailReceipt(ctx context.Context, e *outbox.Event, p Payment) error { return nil }
 
-func requireOperator(next http.Handler) http.Handler { return next }
+func operatorName(*http.Request) string { return "" }
 
 func _(
 	ctx context.Context, databaseURL string, pool *pgxpool.Pool, tx pgx.Tx, db *sql.DB,

@@ -330,7 +330,7 @@ func TestFullPool(t *testing.T) {
 		awaitReason(t, w, full)
 		awaitNotReady(t, w, full)
 
-		c, err := console.New(console.Config{DB: pool})
+		c, err := console.New(console.Config{DB: pool, CallersAuthenticated: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -224,7 +224,7 @@ func TestAddressLeadsToStandby(t *testing.T) {
 
 	t.Run("the console", func(t *testing.T) {
 		pool := db.strandedPool(t)
-		c, err := console.New(console.Config{DB: pool})
+		c, err := console.New(console.Config{DB: pool, CallersAuthenticated: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -279,7 +279,7 @@ func tourOnPool(t *testing.T, options string, change typeMapChange) {
 	overview, err := status.Look(ctx, pool)
 	expect.NoError(t, err)
 	expect.Equal(t, "problems", len(overview.Problems), 1, "there is a dead letter")
-	pages, err := console.New(console.Config{DB: pool, Actions: true, Log: zerolog.Nop()})
+	pages, err := console.New(console.Config{DB: pool, CallersAuthenticated: true, Actions: true, Log: zerolog.Nop()})
 	expect.NoError(t, err)
 	serve := func(method, target string, form url.Values, want int) {
 		request := httptest.NewRequestWithContext(ctx, method, target, strings.NewReader(form.Encode()))

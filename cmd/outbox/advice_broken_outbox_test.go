@@ -260,7 +260,7 @@ func (b *brokenOutbox) suggested(row adviceRow) (found string, commands []string
 
 func (b *brokenOutbox) console(method, path string, form url.Values) *httptest.ResponseRecorder {
 	b.t.Helper()
-	c, err := console.New(console.Config{DB: b.db.Pool, Actions: true})
+	c, err := console.New(console.Config{DB: b.db.Pool, CallersAuthenticated: true, Actions: true})
 	b.must(err)
 	request := httptest.NewRequestWithContext(b.t.Context(), method, path, strings.NewReader(form.Encode()))
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")

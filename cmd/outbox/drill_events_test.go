@@ -72,7 +72,7 @@ func (d *drill) offered(show string, verb inspect.Verb) string {
 // confirmation returns the text of the page behind the overview's first button with some verb.
 func (d *drill) confirmation(verb inspect.Verb) string {
 	d.t.Helper()
-	c, err := console.New(console.Config{DB: d.db.Pool, Actions: true})
+	c, err := console.New(console.Config{DB: d.db.Pool, CallersAuthenticated: true, Actions: true})
 	if err != nil {
 		d.t.Fatal(err)
 	}

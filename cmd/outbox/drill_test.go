@@ -238,7 +238,7 @@ func (d *drill) page(path string) (string, error) {
 
 // pageOn is page for a console that is mounted on a service's pool.
 func (d *drill) pageOn(pool *pgxpool.Pool, path string) (string, error) {
-	c, err := console.New(console.Config{DB: pool, Actions: true})
+	c, err := console.New(console.Config{DB: pool, CallersAuthenticated: true, Actions: true})
 	if err != nil {
 		return "", err
 	}

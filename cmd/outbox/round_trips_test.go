@@ -41,7 +41,7 @@ func trafficOf(t *testing.T, db *pgtest.DB, command string) traffic.Reading {
 	t.Helper()
 	if command == consoleOverview {
 		pool, meter := backlogs.MeteredPool(t, db)
-		handler, err := console.New(console.Config{DB: pool})
+		handler, err := console.New(console.Config{DB: pool, CallersAuthenticated: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -153,6 +153,7 @@ func until(t *testing.T, what string, condition func() bool) {
 // mount serves a console under a prefix, as a service would.
 func mount(t *testing.T, cfg console.Config) http.Handler {
 	t.Helper()
+	cfg.CallersAuthenticated = true
 	c, err := console.New(cfg)
 	if err != nil {
 		t.Fatal(err)

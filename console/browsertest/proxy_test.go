@@ -69,7 +69,7 @@ func TestBehindALoginAndAProxy(t *testing.T) {
 				t.Fatal(err)
 			}
 			g := newGateway(t, http.StripPrefix(prefix, c))
-			b := open(t, cfg)
+			b := open(t, console.Config{DB: n.db.Pool})
 			b.address = g.URL + "/tools/queue/"
 			wantOperators := func(want string) {
 				t.Helper()

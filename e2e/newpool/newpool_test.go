@@ -109,7 +109,7 @@ func TestFullPool(t *testing.T) {
 	db := pgtest.Database(t)
 	pool := open(t, db.URL)
 	w := runLedgers(t, db, pool)
-	pages, err := console.New(console.Config{DB: pool})
+	pages, err := console.New(console.Config{DB: pool, CallersAuthenticated: true})
 	expect.NoError(t, err)
 	receiver, err := inbox.New(inbox.Config{DB: pool, CallersAuthenticated: true})
 	expect.NoError(t, err)
@@ -162,7 +162,7 @@ func TestReadOnlyConnectionsAreReplaced(t *testing.T) {
 	awaitBookings(t, db, 3)
 
 	pool := readOnlyPool()
-	pages, err := console.New(console.Config{DB: pool})
+	pages, err := console.New(console.Config{DB: pool, CallersAuthenticated: true})
 	expect.NoError(t, err)
 	serve(pages, httptest.NewRequest(http.MethodGet, "/", nil))
 	_, err = actions.Pause(t.Context(), pool, "billing/sql", actions.Order{})

@@ -73,7 +73,7 @@ The demo starts a temporary PostgreSQL, and removes it at the end.`,
 
 // serveConsole serves the console of the demo until ctx ends.
 func serveConsole(ctx context.Context, app *cli.App, pool *pgxpool.Pool) error {
-	c, err := console.New(console.Config{DB: pool, Actions: true, Label: "demo", Version: release.Version})
+	c, err := console.New(console.Config{DB: pool, Actions: true, CallersAuthenticated: true, Label: "demo", Version: release.Version})
 	if err != nil {
 		return err
 	}

@@ -129,6 +129,8 @@ func OpenConsole(
 		Label:    f.label,
 		Version:  release.Version,
 		Log:      log,
+
+		CallersAuthenticated: true, // by Guard
 	})
 	if err != nil {
 		pool.Close()
