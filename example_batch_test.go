@@ -19,11 +19,11 @@ func (x *Indexer) HandleBatch(ctx context.Context, events []*outbox.Event) error
 	if err != nil {
 		return err // the whole batch failed
 	}
-	var failures outbox.BatchError
+	var listed outbox.BatchError
 	for i, result := range results {
-		failures.Fail(i, result) // nil records a success
+		listed.Fail(i, result) // nil records a success
 	}
-	return failures.Err() // nil if no event failed
+	return listed.Err() // only the listed successes count as delivered
 }
 
 // Handle receives single events, such as retries.
@@ -44,9 +44,9 @@ func ExampleBatchHandler() {
 		},
 	}
 	err := handler.HandleBatch(context.Background(), []*outbox.Event{{ID: 1}, {ID: 2}})
-	if failures, ok := errors.AsType[*outbox.BatchError](err); ok {
-		fmt.Println(failures.Of(0))
-		fmt.Println(failures.Of(1))
+	if listed, ok := errors.AsType[*outbox.BatchError](err); ok {
+		fmt.Println(listed.Of(0))
+		fmt.Println(listed.Of(1))
 	}
 	// Output:
 	// <nil>

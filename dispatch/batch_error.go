@@ -11,9 +11,8 @@ import (
 	"github.com/outbox/outbox/internal/lib/batches"
 )
 
-// BatchError lists the results of a batch in which an event has failed. It confirms only the
-// successes that it lists. An event without a result runs again alone, and uses no attempt. The
-// zero value is ready to use.
+// BatchError lists the results of a batch. It confirms only the successes that it lists. An event
+// without a result runs again alone, and uses no attempt. The zero value is ready to use.
 //
 // An index is a position in the slice that your function was given, as that slice is when the
 // function returns. So if you sort or filter it in place, do that before you call Fail. If you work
@@ -88,17 +87,22 @@ func (b *BatchError) listsSuccess(index int) bool {
 // Of returns the error of the event at index, or nil if no failure is listed for it.
 func (b *BatchError) Of(index int) error { return b.failed[index] }
 
-// Err returns b, or nil if no event has failed. It does not know the size of the batch, and nil
-// confirms all events. So if you stop before an event has failed, for example at a deadline, list
-// that reason as the failure of the next event.
+// Err returns b, or nil if it lists no result. Return that from HandleBatch without testing it: b
+// does not know the size of the batch, so it is not nil even if all events have succeeded.
+// Middleware gets nil in that case, and your own code can ask [BatchError.Of].
+//
+// nil confirms all events. So if you stop before the first result, return the reason instead.
 func (b *BatchError) Err() error {
-	if len(b.failed) == 0 {
+	if len(b.failed)+b.leading+len(b.scattered) == 0 {
 		return nil
 	}
 	return b
 }
 
 func (b *BatchError) Error() string {
+	if len(b.failed) == 0 {
+		return "a BatchError without a failure: return it unchanged, or wrap it with %w"
+	}
 	return fmt.Sprintf("%d events of the batch were not delivered", len(b.failed))
 }
 
@@ -120,7 +124,7 @@ func (b *BatchError) onlyResult() error {
 }
 
 // ofOneEvent returns the error of a call for one event, with the one result of each [BatchError] in
-// view. Wrappers around a BatchError stay the outermost.
+// view. Wrappers around a BatchError stay the outermost. It returns nil if err has only successes.
 func ofOneEvent(err error) error {
 	if !hasBatchError(err) {
 		return err
@@ -130,7 +134,7 @@ func ofOneEvent(err error) error {
 	if one.resolved != nil {
 		return one
 	}
-	if _, onlySuccess := err.(*BatchError); onlySuccess {
+	if batchErrorsOf(err) != nil {
 		return nil
 	}
 	return err
@@ -177,7 +181,7 @@ func (e *oneEventError) Error() string {
 
 func (e *oneEventError) Unwrap() []error { return []error{e.err, e.resolved} }
 
-// singleCalls shows middleware the one error of a [BatchError] that a handler's Handle returns.
+// singleCalls shows middleware the one result of a [BatchError] that a handler's Handle returns.
 type singleCalls struct{ Handler }
 
 func (h singleCalls) Handle(ctx context.Context, e *event.Event) error {

@@ -18,7 +18,8 @@ var errOvertaken = errors.New("the batch was reordered, and a later event of the
 var errUnlisted = errors.New("the batch's BatchError lists no result for this event")
 
 // isolate gives f its own slice to sort or filter, and translates the indexes of its [BatchError]
-// for the caller. It stands around the handler and around each middleware.
+// for the caller, who gets nil if all events have succeeded. It stands around the handler and
+// around each middleware.
 func isolate(f BatchFunc) BatchFunc {
 	return func(ctx context.Context, events []*event.Event) error {
 		if len(events) == 0 {
@@ -43,7 +44,7 @@ func isolate(f BatchFunc) BatchFunc {
 				translated.Fail(i, errUnlisted)
 			}
 		}
-		if translated.Err() == nil {
+		if len(translated.failed) == 0 {
 			return nil
 		}
 		translated.events = slices.Clone(events)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -298,6 +299,98 @@ func TestBatchErrorConfirmsOnlyWhatItLists(t *testing.T) {
 	})
 }
 
+// Each of four events is listed as a success (s), listed as a failure (f), or left out (-).
+func TestEveryListing(t *testing.T) {
+	t.Parallel()
+	for n := range 3 * 3 * 3 * 3 {
+		var listed string
+		var want []string
+		var list dispatch.BatchError
+		for i, weight := range []int{1, 3, 9, 27} {
+			digit := n / weight % 3
+			listed += []string{"-", "s", "f"}[digit]
+			want = append(want, []string{"retry", "delivered", "dead"}[digit])
+			if digit > 0 {
+				list.Fail(i, []error{1: nil, 2: errBoom}[digit])
+			}
+		}
+		if listed == "----" { // as from a handler that lists only its failures
+			want = slices.Repeat([]string{"delivered"}, 4)
+		}
+		inFakeTime(t, listed, func(t *testing.T) {
+			for _, err := range []error{list.Err(), errors.Join(list.Err()), dispatch.Unavailable(list.Err())} {
+				var seen error
+				watching := aroundBatches(func(ctx context.Context, list []*event.Event, next dispatch.BatchFunc) error {
+					seen = next(ctx, list)
+					return seen
+				})
+				outcomes := lastAttempt(t, newEvents(4), &refusing{err}, watching)
+				wantEqual(t, "outcomes", kindsOf(outcomes), strings.Join(want, " "))
+				wantEqual(t, "middleware sees a success", seen == nil, listed == "----" || listed == "ssss")
+				for _, o := range outcomes {
+					wantEqual(t, "runs alone at once", o.Free && o.OfBatch && o.Delay == 0, o.Kind == dispatch.Retry)
+				}
+			}
+		})
+	}
+}
+
+// observing is a middleware that collects the errors of its next handler.
+func observing(seen *error) dispatch.Middleware {
+	return func(next dispatch.Handler) dispatch.Handler {
+		single := dispatch.HandlerFunc(func(ctx context.Context, e *event.Event) error {
+			err := next.Handle(ctx, e)
+			*seen = errors.Join(*seen, err)
+			return err
+		})
+		return struct {
+			interceptingWrapper
+			next dispatch.Handler
+		}{interceptingWrapper{single, func(ctx context.Context, list []*event.Event, next dispatch.BatchFunc) error {
+			err := next(ctx, list)
+			*seen = errors.Join(*seen, err)
+			return err
+		}}, next}
+	}
+}
+
+func TestListedSuccessesAreNoFailure(t *testing.T) {
+	t.Parallel()
+	for name, wrap := range map[string]func(error) error{
+		"bare":       func(err error) error { return err },
+		"wrapped":    func(err error) error { return fmt.Errorf("index: %w", err) },
+		"joined":     func(err error) error { return errors.Join(err, nil, err) },
+		"Permanent":  dispatch.Permanent,
+		"RetryAfter": func(err error) error { return dispatch.RetryAfter(time.Hour, err) },
+	} {
+		h := batchFunc(func(ctx context.Context, list []*event.Event) error { return wrap(rejecting()(ctx, list)) })
+		listingSingle := func(dispatch.Handler) dispatch.Handler { return dispatch.HandlerFunc(h.Handle) }
+		listingBatches := aroundBatches(func(ctx context.Context, list []*event.Event, next dispatch.BatchFunc) error {
+			return errors.Join(next(ctx, list), h(ctx, list))
+		})
+		inFakeTime(t, name, func(t *testing.T) {
+			var seen error
+			for _, handler := range []dispatch.Handler{h, dispatch.HandlerFunc(h.Handle)} {
+				for _, inner := range []dispatch.Middleware{nil, listingSingle} {
+					d := newDispatcher(t, dispatch.Config{})
+					d.Use(observing(&seen), inner)
+					must(t, d.Subscribe(eventType, "s", handler))
+					wantEqual(t, "a single call", d.Dispatch(t.Context(), 0, newEvent()).Kind, dispatch.Delivered)
+				}
+			}
+			wantEqual(t, "a batch", kindsOf(lastAttempt(t, newEvents(2), h, observing(&seen), listingBatches)), "delivered delivered")
+			l := newLedger(t, func(context.Context, *event.Event) error { return nil }, observing(&seen), listingBatches)
+			wantEqual(t, "a shared transaction", kindsOf(l.deliver(t.Context(), newEvents(2))), "delivered delivered")
+			wantEqual(t, "the error that middleware sees", seen, nil)
+		})
+	}
+	inFakeTime(t, "but they complete no transaction", func(t *testing.T) {
+		d := newDispatcher(t, dispatch.Config{})
+		must(t, d.Subscribe(eventType, "s", failWith(resultsOf(nil).Err()), dispatch.Transactional()))
+		wantContains(t, "error", d.Dispatch(t.Context(), 0, newEvent()).Error, "without Complete")
+	})
+}
+
 // This test is not parallel, because it counts allocations.
 func TestSuccessesCostNoAllocation(t *testing.T) {
 	var list dispatch.BatchError
@@ -309,5 +402,5 @@ func TestSuccessesCostNoAllocation(t *testing.T) {
 		}
 	})
 	wantEqual(t, "allocations", allocations, 0)
-	wantEqual(t, "error", list.Err(), nil)
+	wantEqual(t, "failure", list.Of(0), nil)
 }

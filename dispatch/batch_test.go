@@ -173,7 +173,7 @@ func TestSuccessOverridesNoFailure(t *testing.T) {
 	t.Parallel()
 	var failed dispatch.BatchError
 	failed.Fail(0, nil)
-	wantEqual(t, "error without a failure", failed.Err(), nil)
+	wantEqual(t, "error without a failure", failed.Of(0), nil)
 	failed.Fail(0, errBoom)
 	failed.Fail(0, nil)
 	wantEqual(t, "error of the failed event", failed.Of(0), errBoom)

@@ -32,7 +32,7 @@ func (s *subscription) applyMiddleware(middleware []Middleware) {
 			s.batch = crashed.reportBatch(isolate(wrapper.WrapBatch(crashed.watchBatch(s.batch))))
 		}
 		if wraps && s.shared != nil { // Only its commit delivers events, so no crash can be hidden.
-			s.callShared = wrapper.WrapBatch(s.callShared)
+			s.callShared = isolate(wrapper.WrapBatch(s.callShared))
 		}
 	}
 }

@@ -83,11 +83,11 @@ func (c *crashes) report(wrapped Handler) HandlerFunc {
 	return func(ctx context.Context, e *event.Event) (err error) {
 		defer func() { // also forgets a crash that the middleware lets pass
 			crashed := c.pending.Load() && c.take(deliveredID(ctx, e))
-			if crashed && ofOneEvent(err) == nil {
+			if crashed && err == nil {
 				err = errRecovered
 			}
 		}()
-		return wrapped.Handle(ctx, e)
+		return ofOneEvent(wrapped.Handle(ctx, e))
 	}
 }
 

@@ -143,7 +143,7 @@ func (s *randomStack) sift(layer int, events []*outbox.Event) (passed []*outbox.
 	listsSuccesses := layer == 0 && s.draw(4) > 0
 	stopsEarly := s.draw(4) == 0
 	for i, e := range events {
-		if stopsEarly && len(stopped) > 0 {
+		if stopsEarly && (len(stopped) > 0 || listsSuccesses && i > 0 && s.draw(4) == 0) {
 			break
 		}
 		switch f := s.fates[e.ID]; {

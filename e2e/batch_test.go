@@ -96,6 +96,42 @@ func TestBatches(t *testing.T) {
 	}
 }
 
+func TestBatchesThatAlwaysStopEarly(t *testing.T) {
+	t.Parallel()
+	const events = 60
+	for _, aggregates := range []int{1, 7, events} {
+		for _, budget := range []int{1, 20} {
+			t.Run(fmt.Sprintf("%d aggregates, %d events a call", aggregates, budget), func(t *testing.T) {
+				t.Parallel()
+				db := pgtest.Database(t)
+				db.Exec(t, insertMany, events, aggregates)
+				var mu sync.Mutex
+				var sent int
+				latest := make(map[uuid.UUID]int64)
+				w := newDrainer(t, outbox.Config{DatabaseURL: db.URL, MaxAttempts: 1}, nil)
+				w.Subscribe("Happened", "api", batches(func(_ context.Context, list []*outbox.Event) error {
+					mu.Lock()
+					defer mu.Unlock()
+					var results outbox.BatchError
+					for i, e := range list[:min(budget, len(list))] {
+						if e.ID <= latest[e.AggregateID] {
+							t.Errorf("event %d was sent after event %d of its aggregate", e.ID, latest[e.AggregateID])
+						}
+						latest[e.AggregateID] = e.ID
+						sent++
+						results.Fail(i, nil)
+					}
+					return results.Err()
+				}))
+				drains(t, w, events, 0)
+				if sent != events {
+					t.Errorf("%d events were sent, want %d", sent, events)
+				}
+			})
+		}
+	}
+}
+
 func TestNamedTypesShareBatches(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)
