@@ -170,6 +170,53 @@ func TestBacklogLeavesHalfOfThePool(t *testing.T) {
 	}
 }
 
+// Each handler also takes a second connection, which it must get at once.
+func TestSQLDBWithoutALimitIsASmallPool(t *testing.T) {
+	withoutPooler(t, "it counts the connections of its own *sql.DB")
+	t.Parallel()
+	for name, c := range map[string]struct {
+		subscribers int
+		wrapped     bool
+		limit       int // set after Subscribe
+		running     int32
+	}{
+		"one subscriber":          {subscribers: 1, running: 5},
+		"a wrapped handler":       {subscribers: 1, wrapped: true, running: 5},
+		"subscribers share it":    {subscribers: 5, running: 5},
+		"too many subscribers":    {subscribers: 12, running: 9},
+		"a larger limit applies":  {subscribers: 1, limit: 16, running: 8},
+		"a smaller limit applies": {subscribers: 1, limit: 4, running: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.Database(t)
+			sqlDB := stdlib.OpenDB(*db.Pool.Config().ConnConfig)
+			t.Cleanup(func() { _ = sqlDB.Close() })
+			b := newBlocker()
+			defer b.release()
+			h := outbox.TypedSQLTx(sqlDB, func(ctx context.Context, _ *sql.Tx, _ *outbox.Event, _ any) error {
+				return errors.Join(sqlDB.PingContext(ctx), b.block())
+			})
+			if c.wrapped {
+				h = outbox.HandlerFunc(h.Handle)
+			}
+			startWorker(t, outbox.Config{DatabaseURL: db.URL, HandlerTimeout: never}, func(w *outbox.Worker) {
+				for i := range c.subscribers {
+					w.Subscribe("Paid", fmt.Sprint("ledger", i), h, outbox.Transactional())
+				}
+				sqlDB.SetMaxOpenConns(c.limit)
+			})
+			backlog(t, db, "Paid", 20)
+			b.await(t, c.running)
+			if inUse := sqlDB.Stats().InUse; inUse != int(c.running) {
+				t.Errorf("%d connections are in use, want %d", inUse, c.running)
+			}
+			b.release()
+			eventually(t, db.Pool, 0, isUndelivered)
+		})
+	}
+}
+
 func TestTooManySubscribersLeaveOneConnection(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Database(t)

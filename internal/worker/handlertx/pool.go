@@ -1,6 +1,7 @@
 package handlertx
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 
@@ -46,7 +47,7 @@ func (d pgxDatabase) pool(servicePool *pgxpool.Pool) boundedPool {
 type sqlDatabase struct{ db *sql.DB }
 
 func (d sqlDatabase) pool(servicePool *pgxpool.Pool) boundedPool {
-	if d.db != nil && d.db.Stats().MaxOpenConnections > 0 {
+	if d.db != nil && (servicePool == nil || d.db.Stats().MaxOpenConnections > 0) {
 		return sqlPool(d)
 	}
 	return boundedPGX(servicePool) // The db of stdlib.OpenDBFromPool has no limit of its own.
@@ -69,7 +70,11 @@ func (p pgxPool) exhausted() bool   { return pgsession.Exhausted(p.pool) }
 // sqlPool implements [boundedPool] for database/sql.
 type sqlPool struct{ db *sql.DB }
 
-func (p sqlPool) size() int         { return p.db.Stats().MaxOpenConnections }
+// unlimitedSize is the size of a *sql.DB without a limit. Its real limit is the server's
+// max_connections, which other clients need too.
+const unlimitedSize = 10
+
+func (p sqlPool) size() int         { return cmp.Or(p.db.Stats().MaxOpenConnections, unlimitedSize) }
 func (p sqlPool) share() *poolShare { return shareOf(p.db) }
 
 func (p sqlPool) exhausted() bool {

@@ -56,6 +56,7 @@ func TestReservation(t *testing.T) {
 	})
 
 	l.simulate("it is released if the handler's pool has changed", 1, func(t *testing.T, s *service) {
+		s.ServicePool = s.newPool()
 		s.subscribe(s.handler("pgx", succeed))
 		pool := s.firstPool()
 		ctx, _ := pool.Reserve(s.ctx, noWait)
