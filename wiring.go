@@ -54,7 +54,7 @@ func (w *Worker) open(ctx context.Context, ifReset preflight.ResetPolicy, role s
 		db.Close(ctx)
 		return nil, w.explainTimeout(ctx, err)
 	}
-	if err := w.transactional.CheckIsolation(ctx, db.Pool); err != nil {
+	if err := w.transactional.CheckConnections(ctx, db.Pool); err != nil {
 		db.Close(ctx)
 		return nil, err
 	}

@@ -43,7 +43,7 @@ GRANT EXECUTE ON FUNCTION events.outbox_envelope,
     TO outbox_publisher;
 
 -- WORKER
--- Transactional handlers, the archive and the audit need further grants: see the page above.
+-- The archive and the audit need further grants: see the page above.
 GRANT USAGE ON SCHEMA events TO outbox_worker;
 GRANT SELECT, UPDATE (published_at, retry_count, last_error, next_retry_at) ON events.outbox
     TO outbox_worker;
@@ -70,7 +70,7 @@ GRANT EXECUTE ON FUNCTION events.outbox_schema_version(), events.outbox_notify_m
     events.outbox_move_due, events.outbox_ranges, events.outbox_bit, events.outbox_blockers,
     events.outbox_checkpoint, events.outbox_scan, events.outbox_fence,
     events.outbox_backlog, events.outbox_failed, events.outbox_record_endpoint,
-    events.outbox_stop TO outbox_worker;
+    events.outbox_stop, events.outbox_complete TO outbox_worker;
 
 -- OPERATOR
 GRANT USAGE ON SCHEMA events TO outbox_operator;

@@ -553,7 +553,7 @@ func TestRoleLimits(t *testing.T) {
 		"SELECT array_agg(oid::regprocedure::text) FROM pg_proc WHERE prosecdef AND prorettype = 'trigger'::regtype")
 	for role, mayExecute := range map[string][]string{
 		"outbox_publisher": {},
-		"outbox_worker":    {"outbox_move_due", "outbox_record_endpoint"},
+		"outbox_worker":    {"outbox_complete", "outbox_move_due", "outbox_record_endpoint"},
 		"outbox_operator":  {},
 		"outbox_viewer":    {},
 	} {

@@ -28,7 +28,7 @@ func (r *repairer) restrictAfter(ctx context.Context, statement, signature strin
 	}
 	if revoked && strings.HasPrefix(signature, "outbox_complete(") {
 		r.done("not repaired: EXECUTE on function events.outbox_complete for roles other than the workers'; " +
-			"grant it to each role that runs TypedTx handlers; see " + manual.URL + "roles.md#worker")
+			"grant it to each role that runs TypedTx handlers; see " + manual.URL + "handlers.md#grant-the-privilege")
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/outbox/outbox/dispatch"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/pg/pgusable"
 )
@@ -118,7 +119,8 @@ func (c *pgxConnection) begin(ctx context.Context, args []any, read func(pgx.Row
 	batch.Queue(completeSQL, args...)
 	results := c.db.(batchSender).SendBatch(ctx, &batch)
 	_, err = results.Exec()
-	if err == nil {
+	// pgx prepares the whole batch first, so BEGIN can fail for a privilege of the receipt.
+	if err == nil || errtext.SQLState(err) == errtext.InsufficientPrivilege {
 		err = read(results.QueryRow())
 	}
 	closeErr := results.Close()

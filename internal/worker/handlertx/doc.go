@@ -4,6 +4,6 @@
 // context (connection.go), and writes a receipt before the service's function runs (receipt.go). If
 // the transaction aborts through no fault of the event, the call repeats it (handler.go). Events
 // that are ready can first try one transaction together (shared.go). The server ends a transaction
-// that its call has given up (timeouts.go). Connections that are stricter than READ COMMITTED are
-// refused (isolation.go).
+// that its call has given up (timeouts.go). Connections that are stricter than READ COMMITTED, or
+// that may not write a receipt, are refused (check.go).
 package handlertx

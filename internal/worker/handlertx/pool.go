@@ -26,8 +26,8 @@ type database interface {
 	// pool returns the pool that the connections count against, or nil if none is known. A db
 	// without a size of its own is assumed to draw on servicePool, which may be nil.
 	pool(servicePool *pgxpool.Pool) boundedPool
-	// isolation returns the level of a transaction that does not ask for one.
-	isolation(ctx context.Context) (string, error)
+	// probe runs [probeSQL], and scans its row into result.
+	probe(ctx context.Context, result ...any) error
 }
 
 // pgxDatabase is the [database] of [OnPGX].

@@ -15,6 +15,7 @@ import (
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgsession"
 	"github.com/outbox/outbox/internal/publish"
@@ -161,6 +162,9 @@ func readReceipt(ctx context.Context, row pgx.Row) (r receipt, err error) {
 	var server pgsession.Server
 	err = row.Scan(&namespace, &isFirstDelivery, &serverStart, &server.Recovered, &txID, &r.defaultIsolation)
 	r.txID = txID.Int64
+	if errtext.SQLState(err) == errtext.InsufficientPrivilege { // The role can be one tenant's.
+		err = dispatch.PerhapsUnavailable(err)
+	}
 	if err != nil {
 		return r, publish.Explain("complete", "EXECUTE on function events.outbox_complete", err)
 	}

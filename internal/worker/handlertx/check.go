@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/outbox/outbox/audit"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/internal/pg/errtext"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
@@ -26,15 +28,23 @@ var errStrictIsolation = errors.New("a transactional handler must run at read co
 func isStrict(level string) bool { return level == "repeatable read" || level == "serializable" }
 
 const (
-	isolationSQL = `SELECT pg_catalog.current_setting('transaction_isolation')`
+	// probeSQL returns the isolation level, and the current role if it cannot write a receipt. If
+	// %t is true, each other role that the login could set must lack a privilege too. The names are
+	// looked up in the catalog, because a cast would fail without USAGE on the schema.
+	probeSQL = `SELECT pg_catalog.current_setting('transaction_isolation'), COALESCE((
+SELECT quote_ident(current_user) FROM pg_catalog.pg_roles r, pg_catalog.pg_proc p
+WHERE p.proname = 'outbox_complete' AND p.pronamespace = to_regnamespace('events')
+    AND (r.rolname = current_user OR %t AND pg_has_role(session_user, r.oid, 'MEMBER'))
+HAVING NOT bool_or(has_schema_privilege(r.oid, p.pronamespace, 'USAGE')
+    AND has_function_privilege(r.oid, p.oid, 'EXECUTE'))), '')`
 	// probeTimeout limits how long a pool that is full or unreachable delays the start.
 	probeTimeout = 2 * time.Second
 )
 
-// CheckIsolation fails if a transactional handler's connections are stricter than READ COMMITTED.
-// main is the worker's pool. A handler whose level cannot be read is left to its calls, which
-// report the cause.
-func (s *Subscribers) CheckIsolation(ctx context.Context, main pgsession.Pool) error {
+// CheckConnections fails if a transactional handler's connections are stricter than READ COMMITTED,
+// or cannot write a receipt. main is the worker's pool. A handler whose connections cannot be
+// probed is left to its calls, which report the cause.
+func (s *Subscribers) CheckConnections(ctx context.Context, main pgsession.Pool) error {
 	probed := make(map[database]bool)
 	for _, a := range s.all() {
 		db := a.handler.db
@@ -50,9 +60,14 @@ func (s *Subscribers) CheckIsolation(ctx context.Context, main pgsession.Pool) e
 		default:
 			probed[db] = true
 		}
-		level, err := a.isolation(ctx)
-		if err == nil && isStrict(level) {
+		var level, role string
+		switch err := a.probe(ctx, &level, &role); {
+		case err != nil:
+		case isStrict(level):
 			return fmt.Errorf("subscriber %s: the isolation level is %s: %w", a.stored, level, errStrictIsolation)
+		case role != "" && !isCustom(db): // A custom Begin can log in as the event's tenant.
+			return fmt.Errorf("subscriber %s: %w for a transactional handler: as the owner of the schema, run "+
+				"GRANT USAGE ON SCHEMA events TO %s; GRANT EXECUTE ON FUNCTION events.outbox_complete TO %[3]s", a.stored, audit.ErrPrivileges, role)
 		}
 	}
 	return nil
@@ -63,8 +78,8 @@ func isCustom(db database) bool {
 	return ok && pgsession.IsCustomType(d.db)
 }
 
-// isolation returns the level that the handler's connections choose for a transaction.
-func (a *admission) isolation(ctx context.Context) (level string, err error) {
+// probe runs [probeSQL] on one of the handler's connections.
+func (a *admission) probe(ctx context.Context, result ...any) (err error) {
 	defer func() {
 		if recover() != nil { // A hook of the service may expect the context of a call.
 			err = errors.New("a hook has panicked")
@@ -74,39 +89,42 @@ func (a *admission) isolation(ctx context.Context) (level string, err error) {
 	defer cancel()
 	release, err := takeSlot(ctx, a.pool(), a.stored, nil) // Another worker may be using a *pgx.Conn.
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer release()
-	return a.handler.db.isolation(ctx)
+	return a.handler.db.probe(ctx, result...)
 }
 
 type rowQuerier interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-func (d pgxDatabase) isolation(ctx context.Context) (level string, err error) {
+func (d pgxDatabase) probe(ctx context.Context, result ...any) error {
 	if pgusable.IsNil(d.db) {
-		return "", pgusable.ErrNil
+		return pgusable.ErrNil
 	}
 	on, _ := d.db.(rowQuerier)
 	if pgsession.IsCustomType(d.db) {
 		tx, err := d.db.Begin(event.NewContext(ctx, &event.Event{})) // Begin may read the event.
 		if err != nil {
-			return "", err
+			return err
 		}
 		defer func() { _ = tx.Rollback(ctx) }() // A failed rollback closes the connection.
 		on = tx
 	}
-	err = on.QueryRow(ctx, isolationSQL, pgx.QueryExecModeExec).Scan(&level)
-	return level, err
+	pool, isPool := d.db.(*pgxpool.Pool)
+	// A hook that gets the context of each call can set another role for it.
+	//lint:ignore SA1019 pgx still calls BeforeAcquire.
+	maySetRole := !isPool || pool.Config().PrepareConn != nil || pool.Config().BeforeAcquire != nil
+	return on.QueryRow(ctx, fmt.Sprintf(probeSQL, maySetRole), pgx.QueryExecModeExec).Scan(result...)
 }
 
-func (d sqlDatabase) isolation(ctx context.Context) (level string, err error) {
+func (d sqlDatabase) probe(ctx context.Context, result ...any) error {
 	if pgusable.IsNil(d.db) {
-		return "", pgusable.ErrNil
+		return pgusable.ErrNil
 	}
-	err = d.db.QueryRowContext(ctx, isolationSQL).Scan(&level)
-	return level, err
+	const maySetRole = true // A driver's hooks are hidden.
+	return d.db.QueryRowContext(ctx, fmt.Sprintf(probeSQL, maySetRole)).Scan(result...)
 }
 
 // readReceipt is [readReceipt], but fails with [errStrictIsolation] unless the service's function
