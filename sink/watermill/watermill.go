@@ -3,9 +3,7 @@
 // A partitioned broker keeps an aggregate's events in order only if they share a partition key.
 // Configure the publisher to use the metadata ce_subject, which is the aggregate id.
 //
-// The sink returns the publisher's errors unchanged, so an outage of the broker can use up the
-// attempts of events. To prevent that, wrap the publisher, and return [outbox.Unavailable] for the
-// errors that mean an outage.
+// The publisher's errors count as [dispatch.PerhapsUnavailable], unless they have another scope.
 package watermill
 
 import (
@@ -15,6 +13,7 @@ import (
 	wm "github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/outbox/outbox"
+	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/event"
 	"github.com/outbox/outbox/sink/cloudevent"
 	"github.com/outbox/outbox/sink/message"
@@ -57,7 +56,11 @@ func New(cfg Config) (outbox.Handler, error) {
 			m.Metadata.Set(h.Name, h.Value)
 		}
 		m.SetContext(ctx)
-		return cfg.Publisher.Publish(topic.For(e), m)
+		err := cfg.Publisher.Publish(topic.For(e), m)
+		if err != nil && dispatch.ScopeOf(err) == dispatch.ScopeEvent {
+			return dispatch.PerhapsUnavailable(err)
+		}
+		return err
 	}}, nil
 }
 
