@@ -53,6 +53,13 @@ func AttributesFromContext(ctx context.Context) Attributes {
 	return attributes
 }
 
-func withoutAttributes(ctx context.Context) context.Context {
-	return context.WithValue(ctx, attributesKey{}, nil)
+// withoutValues has only the deadline, the cancellation and the cause of a context.
+type withoutValues struct{ context.Context }
+
+// Value answers only [context.Cause], whose key is the one that [context.WithoutCancel] hides.
+func (c withoutValues) Value(key any) any {
+	if context.WithoutCancel(c.Context).Value(key) != nil {
+		return nil
+	}
+	return c.Context.Value(key)
 }

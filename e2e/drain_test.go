@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/outbox/outbox"
 	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/lab/testrig/documented"
@@ -168,6 +171,49 @@ func TestDrainSaysWhyItStopsEarly(t *testing.T) {
 	publish1(t, db.Pool, newMessage("Cuts"))
 	if got, err := w.Drain(t.Context()); err == nil || got.Delivered != 1 {
 		t.Errorf("after the session: %+v, %v", got, err)
+	}
+}
+
+func TestDrainTakesOnlyTheEndOfItsContext(t *testing.T) {
+	t.Parallel()
+	type key struct{}
+	db := pgtest.Database(t)
+	check := func(ctx context.Context, who string) {
+		if ctx.Value(key{}) != nil || ctx.Value("request") != nil {
+			t.Errorf("%s sees a value of Drain's context", who)
+		}
+	}
+	pool := poolOf(t, db.URL, 4, func(config *pgxpool.Config) {
+		config.PrepareConn = func(ctx context.Context, _ *pgx.Conn) (bool, error) {
+			check(ctx, "the pool's hook")
+			return true, nil
+		}
+	})
+	gone := errors.New("the client is gone")
+	for name, newContext := range map[string]func() (ctx context.Context, duringCall func()){
+		"a cancellation": func() (context.Context, func()) {
+			ctx, cancel := context.WithCancelCause(t.Context())
+			return ctx, func() { cancel(gone) }
+		},
+		"a deadline": func() (context.Context, func()) {
+			ctx, cancel := context.WithTimeoutCause(t.Context(), 2*time.Second, gone)
+			t.Cleanup(cancel)
+			return ctx, func() { <-ctx.Done() }
+		},
+	} {
+		ctx, duringCall := newContext()
+		w := newDrainer(t, outbox.Config{Pool: pool}, map[string]outbox.HandlerFunc{"test": func(ctx context.Context, _ *outbox.Event) error {
+			check(ctx, "the handler")
+			duringCall()
+			return nil
+		}})
+		publish1(t, db.Pool, newMessage("Placed"))
+		//lint:ignore SA1029 Web frameworks store contexts as values, under keys that are strings.
+		_, err := w.Drain(context.WithValue(context.WithValue(ctx, key{}, true), "request", ctx))
+		// On a slow machine, the deadline can end the start instead.
+		if !errors.Is(err, gone) && (name != "a deadline" || !errors.Is(err, context.DeadlineExceeded)) {
+			t.Errorf("after %s, Drain returned %v, want the cause", name, err)
+		}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/propagation"
 	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
@@ -40,11 +39,6 @@ type providerKey struct{}
 // WithProvider returns a context whose published events are traced by provider.
 func WithProvider(ctx context.Context, provider trace.TracerProvider) context.Context {
 	return context.WithValue(ctx, providerKey{}, provider)
-}
-
-// Detach returns a context without the span and the baggage of ctx.
-func Detach(ctx context.Context) context.Context {
-	return baggage.ContextWithoutBaggage(trace.ContextWithSpanContext(ctx, trace.SpanContext{}))
 }
 
 type batchKey struct{}

@@ -119,7 +119,7 @@ var promises = map[string]func(sc *scenario){
 		}))
 	},
 
-	"Drain keeps its caller's attributes, correlation and trace to itself": func(sc *scenario) {
+	"Drain keeps its caller's values to itself": func(sc *scenario) {
 		type ownKey struct{}
 		request := &outbox.Event{PublicID: [16]byte{1}}
 		request.Metadata.CorrelationID = "request"
@@ -136,12 +136,12 @@ var promises = map[string]func(sc *scenario){
 					"correlation id": outbox.CorrelationID(c.ctx) == outbox.CorrelationID(ctx),
 					"causation id":   outbox.CausationID(c.ctx) == outbox.CausationID(ctx),
 					"traceparent":    event.TraceParent(c.ctx) == event.TraceParent(ctx),
+					"own value":      c.ctx.Value(ownKey{}) != nil,
 					"span":           trace.SpanContextFromContext(c.ctx).IsValid(),
 					"baggage":        baggage.FromContext(c.ctx).Len() > 0,
 				} {
 					expect.Equal(t, "has the caller's "+value, inherited, false)
 				}
-				expect.Equal(t, "has the caller's other values", c.ctx.Value(ownKey{}) != nil, true)
 			}),
 			except(sinks, "it sends the event's trace", eachArrival(func(t *testing.T, a arrival) {
 				expect.Equal(t, "traceparent", cmp.Or(a.message.Headers["traceparent"], a.message.Attribute("traceparent")), traceParentOf(a.ID))
