@@ -33,7 +33,7 @@ type Health struct {
 	Degraded bool
 	// Reason describes the fault in one line.
 	Reason string
-	// InCopy is true while the worker waits, because the database is a copy of a production on Neon.
+	// InCopy is true while the worker waits, because the database is a copy of production.
 	InCopy bool `json:",omitempty"`
 	// InFlight counts the fetched events whose outcome is not written yet. Of these, Handling
 	// counts the events that are in a handler or wait for its database connection, and Unsettled

@@ -99,6 +99,9 @@ BEGIN
 END
 $$;
 
+-- The migration grants this, but a restore without privileges loses it.
+GRANT SELECT ON events.outbox_home TO PUBLIC;
+
 -- VIEWER
 GRANT USAGE ON SCHEMA events TO outbox_viewer;
 GRANT SELECT ON events.outbox, events.outbox_owed, events.outbox_subscriber, events.outbox_meta,

@@ -128,9 +128,10 @@ func TestDeliveriesStayBesideLaterWorkers(t *testing.T) {
 	}
 }
 
-// repeatConversions checks that a rollback of the schema and a second upgrade change no row.
+// repeatConversions checks that a rollback of the schema and a second upgrade change no row. The
+// rollback drops events.outbox_home, so its row describes a new table.
 func (r release) repeatConversions() {
-	const rows = "SELECT * FROM stored_rows() WHERE relation <> 'events.outbox_migrations'"
+	const rows = "SELECT * FROM stored_rows() WHERE relation NOT IN ('events.outbox_migrations', 'events.outbox_home')"
 	r.exec(storedRows + "; CREATE TABLE converted AS " + rows)
 	r.undoConversions()
 	r.migrate()

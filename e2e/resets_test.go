@@ -18,6 +18,7 @@ import (
 	"github.com/outbox/outbox/internal/lab/testrig/pgtest"
 	"github.com/outbox/outbox/internal/lab/testrig/tier"
 	"github.com/outbox/outbox/internal/pg/errtext"
+	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/schema"
 	"github.com/outbox/outbox/internal/worker/scheduled"
 	"github.com/outbox/outbox/migrations"
@@ -67,6 +68,7 @@ func TestResetsAndRestores(t *testing.T) {
 			r.restoreEntries("SEQUENCE SET|CONSTRAINT|INDEX")
 			r.halfRestored()
 			r.restoreEntries("TRIGGER|FK CONSTRAINT")
+			r.protect()
 		}},
 		"parallel restore": {restores: true, reset: func(r *resetRig) {
 			r.exec("DROP SCHEMA events CASCADE")
@@ -78,6 +80,7 @@ func TestResetsAndRestores(t *testing.T) {
 			r.halfRestored()
 			r.restoreEntries("(TABLE DATA|CONSTRAINT|TRIGGER) events outbox|FK CONSTRAINT")
 			r.must(job.Close(r.Context()))
+			r.protect()
 		}},
 		"restore of the events": {restores: true, reset: func(r *resetRig) {
 			r.emptyTables()
@@ -188,6 +191,21 @@ func (r *resetRig) emptyTables() {
 }
 
 func (r *resetRig) migrate() { r.must(migrations.Apply(r.Context(), r.db.URL)) }
+
+// protect does what `outbox protect` does, once a running worker has taken the restore for a copy.
+func (r *resetRig) protect() {
+	r.Helper()
+	pgtest.Eventually(r.T, func() error {
+		if r.worker != nil && !r.worker.Health().InCopy {
+			return fmt.Errorf("the worker does not wait: %+v", r.worker.Health())
+		}
+		return nil
+	})
+	q := eventsdb.New(r.db.Pool)
+	_, err := q.DeclareProduction(r.Context(), false)
+	r.must(err)
+	r.must(q.RecordEndpoint(r.Context()))
+}
 
 func (r *resetRig) restore(flags ...string) {
 	r.Helper()

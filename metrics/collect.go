@@ -59,7 +59,7 @@ var workerMetrics = scrapedMetrics[outbox.Health]{
 		"1 while the worker runs despite a fault. The log and /readyz give the reason.",
 		func(h outbox.Health) float64 { return boolToFloat(h.Degraded) }),
 	gaugeOf("in_copy",
-		"1 while the worker waits, because its Neon endpoint is not production's.",
+		"1 while the worker waits, because the database is a copy of production.",
 		func(h outbox.Health) float64 { return boolToFloat(h.InCopy) }),
 	gaugeOf("clock_offset_seconds",
 		"How far the database's clock is ahead of this machine's.",

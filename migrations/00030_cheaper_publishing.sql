@@ -1,5 +1,5 @@
--- Makes publishing cheaper, and ends the support of schema 28's workers. Workers and commands of
--- schema 29 can keep running.
+-- Makes publishing cheaper, records which database is production, and ends the support of schema
+-- 28's workers. Workers and commands of schema 29 can keep running.
 --
 -- Each statement commits alone, and can be repeated. No work that grows with the data runs while
 -- publishers wait. Up also runs in a transaction, as Alembic, Django and Flyway need.
@@ -55,6 +55,33 @@ BEGIN
         RETURN true;
     END
     $body$;
+
+    -- Workers wait in a copy of this database.
+    CREATE TABLE IF NOT EXISTS events.outbox_home (
+        table_oid   OID NOT NULL,
+        system_id   BIGINT NOT NULL,
+        written_by  TEXT
+    );
+    ALTER TABLE events.outbox_home REPLICA IDENTITY FULL;
+    GRANT SELECT ON events.outbox_home TO PUBLIC;
+    CREATE OR REPLACE FUNCTION events.outbox_record_endpoint() RETURNS VOID
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $body$
+        UPDATE events.outbox_meta SET production_endpoint = server
+        FROM current_setting('neon.endpoint_id', true) server
+        WHERE production_endpoint IS NULL AND server <> ''
+          AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable <> server);
+
+        INSERT INTO events.outbox_home (table_oid, system_id)
+        SELECT 'events.outbox_home'::regclass, system_identifier FROM pg_control_system()
+        WHERE NOT EXISTS (SELECT FROM events.outbox_home)
+          AND (EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL)
+               OR NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable IS NOT NULL));
+
+        UPDATE events.outbox_home SET written_by = xmin::text WHERE written_by IS NULL;
+    $body$;
+    PERFORM events.outbox_record_endpoint();
 
     -- The order of commits. db/schema explains these functions.
 CREATE OR REPLACE FUNCTION events.outbox_sequence(outbox REGCLASS) RETURNS REGCLASS
@@ -494,6 +521,16 @@ BEGIN
     END
     $body$;
 
+    CREATE OR REPLACE FUNCTION events.outbox_record_endpoint() RETURNS VOID
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $body$
+        UPDATE events.outbox_meta SET production_endpoint = server
+        FROM current_setting('neon.endpoint_id', true) server
+        WHERE production_endpoint IS NULL AND server <> ''
+          AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable <> server)
+    $body$;
+
     CREATE OR REPLACE FUNCTION events.outbox_assign_request() RETURNS TRIGGER
     LANGUAGE plpgsql STABLE SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -739,6 +776,7 @@ REVOKE ALL ON FUNCTION events.outbox_note_publish, events.outbox_queue_last,
             SET LOCAL lock_timeout = '40ms';
             LOCK TABLE events.outbox_owed, events.outbox_delivery IN SHARE ROW EXCLUSIVE MODE;
             LOCK TABLE events.outbox_committing IN ACCESS EXCLUSIVE MODE;
+            DROP TABLE IF EXISTS events.outbox_home;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
             -- A long transaction must not make publishers wait many times.

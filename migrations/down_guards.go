@@ -14,7 +14,7 @@ import (
 const protectVersion = 27
 
 // refuseProtected guards exported SQL. [Down] only warns, but other tools would hide a warning.
-// It lets production take back the record that its worker has made, as step 29 does.
+// It lets production take back the record that its migration or worker has made, as step 29 does.
 const refuseProtected = `DO $$
 BEGIN
     IF events.outbox_schema_version() >= 29 THEN

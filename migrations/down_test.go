@@ -77,7 +77,7 @@ func TestDownAll(t *testing.T) {
 		"removes what an interrupted first migration left behind": {
 			after: []string{
 				"DROP VIEW events.outbox_failures",
-				"DROP FUNCTION events.outbox_schema_version()", "DROP TABLE events.outbox_stopped, events.outbox_hold, events.outbox_endpoint, events.outbox_committing, events.outbox_moved, events.outbox_replica, events.outbox_subscription, events.outbox_deleted, events.outbox_period, events.outbox_scheduled, events.outbox_mark, events.outbox_group, events.outbox_received, events.outbox_discarded, events.outbox_attempt, events.outbox_minute, events.outbox_type, events.outbox_action, events.outbox_owed, events.outbox_receipt, events.outbox_subscriber, events.outbox_delivery, events.outbox, events.outbox_meta",
+				"DROP FUNCTION events.outbox_schema_version()", "DROP TABLE events.outbox_stopped, events.outbox_hold, events.outbox_endpoint, events.outbox_home, events.outbox_committing, events.outbox_moved, events.outbox_replica, events.outbox_subscription, events.outbox_deleted, events.outbox_period, events.outbox_scheduled, events.outbox_mark, events.outbox_group, events.outbox_received, events.outbox_discarded, events.outbox_attempt, events.outbox_minute, events.outbox_type, events.outbox_action, events.outbox_owed, events.outbox_receipt, events.outbox_subscriber, events.outbox_delivery, events.outbox, events.outbox_meta",
 				`DO $$ BEGIN EXECUTE (
 					SELECT 'DROP FUNCTION ' || string_agg(oid::regprocedure::text, ', ')
 					FROM pg_proc WHERE pronamespace = 'events'::regnamespace); END $$`,

@@ -32,9 +32,11 @@ const details = `
 		UNION ALL
 		SELECT concat_ws(' ', 'privilege on', name, unnest(acl)) FROM object)`
 
-// tableRows describes a table's rows, without the values that are random or come from the clock.
+// tableRows describes a table's rows, without the values that are random, come from the clock, or
+// identify the database.
 const tableRows = `SELECT ARRAY(
-	SELECT 'row of %s ' || regexp_replace((to_jsonb(r) - 'namespace')::text, '"[-0-9]{10}T[^"]*"', 'a time', 'g')
+	SELECT 'row of %s ' || regexp_replace((to_jsonb(r) - '{namespace,table_oid,written_by}'::text[])::text,
+		'"[-0-9]{10}T[^"]*"', 'a time', 'g')
 	FROM events.%[1]s r)`
 
 // contents describes a database's objects, privileges and rows.

@@ -38,8 +38,8 @@ func predefinedMember(t *testing.T) string {
 func TestGooseScriptHasEachObjectOnce(t *testing.T) {
 	t.Parallel()
 	script := adoptScript(t)
-	if lines := strings.Count(script, "\n"); lines > 3650 {
-		t.Errorf("got %d lines, want at most 3,650", lines)
+	if lines := strings.Count(script, "\n"); lines > 3700 {
+		t.Errorf("got %d lines, want at most 3,700", lines)
 	}
 	expected, err := schema.Expected()
 	expect.NoError(t, err)

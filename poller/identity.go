@@ -17,7 +17,7 @@ import (
 
 // identify finds out which outbox the session has reached, since the database may have been reset
 // or restored. It returns an error while a restore is unfinished, and in a copy of production.
-// On Neon, it records the first endpoint on which a worker runs as production's.
+// If the migration's record of production is gone, it records this database.
 func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := timeout.PerWait(ctx, partitionlock.StalledAfter)
 	defer cancel()
@@ -60,9 +60,9 @@ func (p *Poller) identify(ctx context.Context, conn *pgx.Conn) error {
 		p.replaceMemory(ctx)
 	}
 	p.identity = found
-	if protection.Server != "" && protection.Production == "" {
+	if protection.Recordable || protection.Server != protection.Production {
 		if err := q.RecordEndpoint(ctx); err != nil {
-			return fmt.Errorf("record the Neon endpoint: %w", err)
+			return fmt.Errorf("record this database as production: %w", err)
 		}
 	}
 	return nil

@@ -88,6 +88,7 @@ func (a awkwardDatabase) open(t *testing.T) *tour {
 		db.Client(t, "pg_dump", "--schema=events", "--file="+dump)
 		db.Exec(t, "DROP SCHEMA events CASCADE")
 		db.Client(t, "psql", "-X", "--set=ON_ERROR_STOP=1", "--file="+dump)
+		outboxOn(t, db, "protect").succeeds(t)
 	}
 	for _, setting := range a.defaults {
 		if setting == "standard_conforming_strings = off" && !db.BackslashEscapes(t) {
@@ -261,7 +262,7 @@ func (t *tour) live() {
 	t.run("subscriber list", "billing/")
 	t.run("group forget-standby billing", "no events wait")
 	t.run("group forget billing", "removed")
-	t.run("protect --off", "no endpoint")
+	t.run("protect --off", "no database")
 	// It fails below, because an open transaction makes the database look like production.
 	service, err := t.db.Pool.Begin(t.Context())
 	if err != nil {

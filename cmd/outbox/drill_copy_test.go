@@ -36,7 +36,7 @@ func TestChecksNameTheProtection(t *testing.T) {
 		"no worker yet": {"", "ep-a", []string{"!protect", "!production"}, cli.ExitOK},
 		"production":    {"ep-a", "ep-a", []string{`"ep-a" is the protected production`}, cli.ExitOK},
 		"a branch":      {"ep-a", "ep-b", []string{"copy of production", `"ep-b"`, "deletes", `still connect to "ep-a"`, "preview", "!--off", "!as soon as", "!would deliver"}, cli.ExitFailure},
-		"outside Neon":  {"ep-a", "", []string{"copy of production", "outbox protect --off", "deletes"}, cli.ExitFailure},
+		"outside Neon":  {"ep-a", "", []string{"copy of production", "not on Neon", "outbox protect", "!--off", "deletes"}, cli.ExitFailure},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

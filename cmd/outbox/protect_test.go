@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -39,12 +41,11 @@ func TestProtect(t *testing.T) {
 	}{
 		"a branch is reset": {"ep-staging", func(t *testing.T, db *pgtest.DB) outcome { return resetCopyOf(t, db, db.Name) }, false},
 		"production moves":  {"ep-new", func(t *testing.T, db *pgtest.DB) outcome { return outboxOn(t, db, "protect") }, true},
-		"it leaves Neon":    {"", func(t *testing.T, db *pgtest.DB) outcome { return outboxOn(t, db, "protect", "--off") }, true},
+		"it leaves Neon":    {"", func(t *testing.T, db *pgtest.DB) outcome { return outboxOn(t, db, "protect") }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.Database(t)
-			outboxOn(t, db, "protect").fails(t, cli.ExitFailure, "no Neon endpoint id", "docs/neon.md")
 			db.SetDefaults(t, "neon.endpoint_id = 'ep-production'")
 			outboxOn(t, db, "run", "--once", "--group", "billing", "--sink", "stdout", "--log-level", "error").succeeds(t)
 			resetCopyOf(t, db, db.Name).fails(t, cli.ExitFailure, `"ep-production" is production`, "nothing was changed")
@@ -111,7 +112,7 @@ func TestResetCopySurvivesADeadlock(t *testing.T) {
 
 // A story moves one database between endpoints. "on E" makes it a copy on that endpoint, or outside
 // Neon. "sends" and "waits" publish an event, and say what a worker with the documented grants
-// does.
+// does. The database is migrated outside Neon, unless the story begins with "new on E".
 func TestOutboxBelongsToItsFirstEndpoint(t *testing.T) {
 	tier.In(t, tier.Slow, tier.Race)
 	t.Parallel()
@@ -120,10 +121,15 @@ func TestOutboxBelongsToItsFirstEndpoint(t *testing.T) {
 		"a branch is reset twice":       "on a; sends; on b; reset; sends; reset; sends; on c; sends; reset",
 		"a branch without a record":     "on b; reset; sends; reset",
 		"a branch has recorded itself":  "on b; sends; kept; protect --off; sends; reset",
-		"data from before the record":   "on; sends; on a; kept; on b; protect --off; reset; sends; reset",
+		"data from before the record":   "on; sends; down; on b; migrate up; kept; protect --off; reset; sends; reset",
+		"no worker has run yet":         "new on a; publish; kept; on b; waits; on a; sends",
+		"a branch migrates first":       "new on b; reset; sends; reset",
+		"it is declared while empty":    "new on a; protect; kept",
+		"it stays off":                  "new on a; protect --off; down 29; migrate up; sends; on b; sends",
+		"a branch is upgraded first":    "new on a; down 29; on b; migrate up; waits; on a; migrate up; sends",
 		"only a dry run":                "on b; run --dry-run --group billing --sink discard; on a; sends; on b; waits",
 		"it moves to Neon":              "on; sends; on a; sends; on b; waits",
-		"it leaves Neon and returns":    "on a; sends; on; protect --off; sends; on b; sends; on c; waits",
+		"it leaves Neon and returns":    "on a; sends; on; protect; sends; on b; sends; on c; waits",
 		"it moves to another endpoint":  "on a; sends; on b; waits; protect; sends; kept; on a; waits; reset; sends; reset",
 		"it is restored to before":      "on a; sends; unrecord; sends; on b; waits",
 		"it is restored from a branch":  "on a; sends; on b; reset; reset; on a; sends; kept; on b; waits",
@@ -134,9 +140,14 @@ func TestOutboxBelongsToItsFirstEndpoint(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := pgtest.EmptyDatabase(t)
+			steps := strings.Split(story, "; ")
+			if first, ok := strings.CutPrefix(steps[0], "new "); ok {
+				playOnEndpoints(t, db, nil, strings.Fields(first))
+				steps = steps[1:]
+			}
 			outboxOn(t, db, "migrate", "up").succeeds(t)
 			_, worker := db.AsWorker(t)
-			for step := range strings.SplitSeq(story, "; ") {
+			for _, step := range steps {
 				playOnEndpoints(t, db, worker, strings.Fields(step))
 			}
 		})
@@ -167,14 +178,18 @@ func playOnEndpoints(t *testing.T, db, worker *pgtest.DB, step []string) {
 		if strings.Contains(o.stdout, "Paid") != (step[0] == "sends") {
 			t.Fatalf("got %+v", o)
 		}
+	case "publish":
+		execSQL(t, db, "SELECT events.publish('order', 1, 'Placed')")
 	case "reset":
 		resetCopyOf(t, db, db.Name).succeeds(t)
 	case "kept":
 		resetCopyOf(t, db, db.Name).fails(t, cli.ExitFailure, "production", "check the URL", "nothing was changed")
 	case "unrecord":
 		execSQL(t, db, "UPDATE events.outbox_meta SET production_endpoint = NULL")
-	case "down": // to schema 28, whose workers record no endpoint
-		for range migrations.Latest - 28 {
+	case "down": // to the given schema, or to 28, whose workers record no endpoint
+		version, err := strconv.Atoi(cmp.Or(strings.Join(step[1:], ""), "28"))
+		expect.NoError(t, err)
+		for range migrations.Latest - version {
 			_, err := migrations.Down(t.Context(), db.Pool.Config().ConnConfig)
 			expect.NoError(t, err)
 		}

@@ -17,6 +17,7 @@ var agedRecovery = agedDrills{
 		a.db.Exec(t, "DROP TABLE events.outbox_by_day") // pg_restore cannot clean a partitioned table
 		a.shell(a.quoted("recovery.md", "pg_restore --clean") + ` --if-exists -d "$DATABASE_URL" backup.dump`)
 		a.shell(a.quoted("recovery.md", "outbox migrate up"))
+		a.shell(a.quoted("recovery.md", "outbox protect"))
 		a.expectDelivered(forEverySubscriber(isNew))
 		a.expectDead(agedDeadLetters)
 	},

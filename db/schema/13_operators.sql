@@ -60,8 +60,9 @@ CREATE TABLE events.outbox_discarded (
 );
 ALTER TABLE events.outbox_discarded REPLICA IDENTITY FULL; -- for a DELETE under a publication
 
--- A branch on Neon begins with production's undelivered events. So an outbox belongs to the first
--- endpoint on which a worker runs. That worker records it in outbox_meta.production_endpoint.
+-- A copy of production begins with its undelivered and scheduled events. So an outbox belongs to
+-- the database in which it was migrated, and workers wait in any other. A branch on Neon differs
+-- from production only in its endpoint, which outbox_meta.production_endpoint records.
 --
 -- This table has a row once an operator has decided instead. A copy that was reset remembers
 -- production's endpoint here, in case production is restored from it. It is not a column of
@@ -71,7 +72,20 @@ CREATE TABLE events.outbox_endpoint (
     recordable  TEXT  -- the only endpoint that a worker may record; '' for none, and NULL for any
 );
 
--- Records this server's endpoint as production's, unless that is decided already.
+-- Where the outbox belongs. A dump or logical replication brings the row to a table that it does
+-- not describe: see the query Endpoints. The table has no key, so that a data-only restore can add
+-- production's row to that of a migrated database. Every role can find these values in the catalog.
+CREATE TABLE events.outbox_home (
+    table_oid   OID NOT NULL,     -- of this table; two new servers assign the same OIDs
+    system_id   BIGINT NOT NULL,  -- the server's system identifier, which pg_upgrade changes
+    written_by  TEXT              -- the row's own xmin, which pg_upgrade keeps
+);
+ALTER TABLE events.outbox_home REPLICA IDENTITY FULL;
+GRANT SELECT ON events.outbox_home TO PUBLIC;
+
+-- Records this database and its endpoint as production's, unless that is decided already. A worker
+-- calls it if the tables were emptied, or loaded from a dump of the schema alone. The last
+-- statement reads xmin, because pg_current_xact_id() is another id inside a savepoint.
 CREATE FUNCTION events.outbox_record_endpoint() RETURNS VOID
 LANGUAGE sql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
@@ -79,9 +93,19 @@ AS $$
     UPDATE events.outbox_meta SET production_endpoint = server
     FROM current_setting('neon.endpoint_id', true) server
     WHERE production_endpoint IS NULL AND server <> ''
-      AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable <> server)
+      AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable <> server);
+
+    INSERT INTO events.outbox_home (table_oid, system_id)
+    SELECT 'events.outbox_home'::regclass, system_identifier FROM pg_control_system()
+    WHERE NOT EXISTS (SELECT FROM events.outbox_home)
+      AND (EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL)
+           OR NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable IS NOT NULL));
+
+    UPDATE events.outbox_home SET written_by = xmin::text WHERE written_by IS NULL;
 $$;
 REVOKE ALL ON FUNCTION events.outbox_record_endpoint() FROM PUBLIC;
+
+DO $$ BEGIN PERFORM events.outbox_record_endpoint(); END $$;
 
 -- Each worker's host, process, version and current fault. See internal/group/presence. The rows
 -- only inform, because advisory locks alone decide who delivers. A row is valid while its session

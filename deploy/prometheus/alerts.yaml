@@ -28,7 +28,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.job }}{{ with index $labels "shard" }}, shard {{ . }}{{ end }}: workers wait in a copy of production'
-          description: "The outbox belongs to another Neon endpoint. If production has moved here, it needs outbox protect. A branch for tests needs outbox reset-copy, and a snapshot's preview neither. To tell which, run: outbox status"
+          description: "The outbox was restored from a dump, replicated, or belongs to another Neon endpoint. If this is production now, it needs outbox protect. A copy for tests needs outbox reset-copy, and the preview of a Neon snapshot neither. To tell which, run: outbox status"
           runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-copy-of-production
 
       - alert: OutboxMetricsAbsent

@@ -588,7 +588,7 @@ tests:
           - exp_labels: {job: shop, severity: critical}
             exp_annotations:
               summary: "shop: workers wait in a copy of production"
-              description: "The outbox belongs to another Neon endpoint. If production has moved here, it needs outbox protect. A branch for tests needs outbox reset-copy, and a snapshot's preview neither. To tell which, run: outbox status"
+              description: "The outbox was restored from a dump, replicated, or belongs to another Neon endpoint. If this is production now, it needs outbox protect. A copy for tests needs outbox reset-copy, and the preview of a Neon snapshot neither. To tell which, run: outbox status"
               runbook_url: https://github.com/outbox/outbox/blob/main/docs/operations.md#a-copy-of-production
 
   - name: a wait outlives the retention

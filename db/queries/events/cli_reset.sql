@@ -60,21 +60,22 @@ SELECT
     )::boolean AS subscribed;
 
 -- name: EndpointDecision :one
--- Tells apart the databases that have no record of production's endpoint.
+-- Describes a database on Neon whose workers do not wait.
 --
 --   was_reset  It is a copy that was reset, and is not on production's endpoint.
---   undecided  A worker has run, but before the record existed. It can be production or a branch.
+--   unused     It has no event, no subscriber and no declaration. A branch that has run the
+--              outbox's first migration looks like that, and has recorded its own endpoint.
 SELECT
     EXISTS (
         SELECT FROM events.outbox_endpoint e
         WHERE e.recordable NOT IN ('', sqlc.arg(server)::text)
     )::boolean AS was_reset,
     (
-        EXISTS (SELECT FROM events.outbox_subscriber)
-        AND NOT EXISTS (
-            SELECT FROM events.outbox_endpoint e WHERE e.recordable <> sqlc.arg(server)::text
-        )
-    )::boolean AS undecided;
+        NOT EXISTS (SELECT FROM events.outbox)
+        AND NOT EXISTS (SELECT FROM events.outbox_scheduled)
+        AND NOT EXISTS (SELECT FROM events.outbox_subscriber)
+        AND NOT EXISTS (SELECT FROM events.outbox_endpoint)
+    )::boolean AS unused;
 
 -- name: EmptyOutbox :exec
 -- Deletes all events and their history. It omits CASCADE on purpose: if one of the service's own
@@ -108,13 +109,18 @@ ON CONFLICT (singleton) DO UPDATE
 SET namespace = EXCLUDED.namespace;
 
 -- name: ReleaseCopy :exec
--- Lets the copy's workers deliver, without recording its endpoint as production's.
+-- Lets the copy's workers deliver, without recording it or its endpoint as production's. A dump can
+-- have been restored on production's own endpoint, which is then not remembered.
 WITH decided AS (
     INSERT INTO events.outbox_endpoint AS e (recordable)
-    VALUES (COALESCE((SELECT m.production_endpoint FROM events.outbox_meta m), ''))
+    VALUES (COALESCE((
+        SELECT NULLIF(m.production_endpoint, current_setting('neon.endpoint_id', true))
+        FROM events.outbox_meta m
+    ), ''))
     ON CONFLICT (singleton) DO UPDATE
     SET recordable = COALESCE(NULLIF(EXCLUDED.recordable, ''), e.recordable, '')
-)
+),
+forgotten AS (DELETE FROM events.outbox_home)
 UPDATE events.outbox_meta
 SET production_endpoint = NULL
 WHERE singleton;

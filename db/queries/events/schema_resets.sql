@@ -80,27 +80,54 @@ ON CONFLICT DO NOTHING;
 -- name: MayReadEndpoints :one
 -- Reports whether the role may run Endpoints.
 SELECT COALESCE(
-    has_table_privilege(to_regclass('events.outbox_meta')::oid, 'SELECT'), false
+    has_table_privilege(to_regclass('events.outbox_meta')::oid, 'SELECT')
+        AND has_table_privilege(to_regclass('events.outbox_home')::oid, 'SELECT'),
+    false
 )::boolean;
 
 -- name: Endpoints :one
--- Returns production's Neon endpoint, and the server's own. Either can be ''.
+-- Tells production from its copies.
+--
+--   production  Production's Neon endpoint, or ''.
+--   server      The server's own Neon endpoint, or ''.
+--   recordable  Whether events.outbox_home is empty, and this role may record the database.
+--   restored    Whether a row of that table came from a dump, or by logical replication. Either
+--               writes the row anew, into a table with another OID or on another server. A physical
+--               copy and a rewrite of the table keep the OID and the system identifier. pg_upgrade
+--               keeps the OID and the row's xmin.
 SELECT
     COALESCE((SELECT m.production_endpoint FROM events.outbox_meta m), '')::text AS production,
-    COALESCE(current_setting('neon.endpoint_id', true), '')::text AS server;
+    COALESCE(current_setting('neon.endpoint_id', true), '')::text AS server,
+    (
+        NOT EXISTS (SELECT FROM events.outbox_home)
+        AND has_function_privilege(to_regproc('events.outbox_record_endpoint'), 'EXECUTE') IS TRUE
+    )::boolean AS recordable,
+    EXISTS (
+        SELECT FROM events.outbox_home h
+        WHERE h.table_oid <> h.tableoid
+            OR (
+                h.system_id <> (pg_catalog.pg_control_system()).system_identifier
+                AND h.written_by <> h.xmin::text
+            )
+    )::boolean AS restored;
 
 -- name: RecordEndpoint :exec
--- Records the server's endpoint as production's, unless that is decided already.
+-- Records this database and its endpoint as production's, unless that is decided already.
 SELECT events.outbox_record_endpoint();
 
 -- name: DeclareProduction :execrows
--- Stores production's endpoint. An empty one takes the record back. No worker records another,
--- unless the outbox has left Neon and returns.
+-- Replaces the record of production with this server's endpoint, if it has one. RecordEndpoint then
+-- adds the database. With `off`, nothing is recorded until the next declaration.
 WITH decided AS (
     INSERT INTO events.outbox_endpoint (recordable)
-    VALUES (CASE WHEN current_setting('neon.endpoint_id', true) <> '' THEN '' END)
+    VALUES (CASE
+        WHEN sqlc.arg(off)::boolean OR current_setting('neon.endpoint_id', true) <> '' THEN ''
+    END)
     ON CONFLICT (singleton) DO UPDATE SET recordable = EXCLUDED.recordable
-)
+),
+forgotten AS (DELETE FROM events.outbox_home)
 UPDATE events.outbox_meta
-SET production_endpoint = NULLIF(sqlc.arg(endpoint)::text, '')
+SET production_endpoint = CASE
+    WHEN NOT sqlc.arg(off)::boolean THEN NULLIF(current_setting('neon.endpoint_id', true), '')
+END
 WHERE singleton;

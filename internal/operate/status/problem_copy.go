@@ -1,10 +1,6 @@
 package status
 
-import (
-	"fmt"
-
-	"github.com/outbox/outbox/internal/pg/schema"
-)
+import "github.com/outbox/outbox/internal/pg/schema"
 
 // copyProblems returns a problem in a copy of production, whether or not a worker waits there.
 func (f *facts) copyProblems() []Problem {
@@ -14,12 +10,9 @@ func (f *facts) copyProblems() []Problem {
 	p := Problem{
 		Kind:  ProblemWorker,
 		Title: "Every worker waits, because this is a copy of production",
-		Text: fmt.Sprintf("If production's services still connect to %q, this is a copy for tests: run `outbox reset-copy`. "+
-			"If they connect here, production has moved: run `%s`. "+
-			"In a snapshot's preview that will become production, run neither, and finalize the restore.",
-			f.Protection.Production, f.Protection.MoveCommand()),
+		Text:  "There are two ways out: " + f.Protection.Advice() + ".",
 		Remedies: []Remedy{
-			{"Only if production has moved here, let them deliver its events", f.Protection.MoveCommand()},
+			{"Only if production has moved or was restored here, let them deliver its events", "outbox protect"},
 			{"In a copy for tests, run this command, which deletes the copy's events", schema.ResetCommand},
 		},
 	}

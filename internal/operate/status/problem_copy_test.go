@@ -20,8 +20,16 @@ func TestCopyOfProduction(t *testing.T) {
 				"1. Only if production has moved…`outbox protect`", "2. …deletes…`outbox reset-copy",
 			},
 		},
-		"a production that has left Neon turns the protection off": {
-			given{endpoints("ep-a", "")}, "worker", says{"1. …`outbox protect --off`"},
+		"a production that has left Neon needs the same command": {
+			given{endpoints("ep-a", "")}, "worker", says{"1. …`outbox protect`"},
+		},
+		"a restored dump is either production or a copy for tests": {
+			given{func(o *outbox) { o.Protection.Restored = true }},
+			"worker",
+			says{
+				"bad: This database is a copy of production", "restored from a dump", "!Neon", "!preview",
+				"1. …restored here…`outbox protect`", "2. …deletes…`outbox reset-copy",
+			},
 		},
 		"a copy does not promise that the next worker delivers": {
 			given{unnamedGroup, down, copyOfProduction}, "worker", says{"!as soon as"},

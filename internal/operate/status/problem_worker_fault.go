@@ -77,7 +77,7 @@ var adviceByFault = map[presence.FaultKind]faultAdvice{
 		state: "waits in a copy",
 		title: "waits, because this is a copy of production",
 		text:  "It continues by itself afterwards.",
-		fix:   thenCheck("Find out which of the two applies, as " + manual.URL + "neon.md#branches explains"),
+		fix:   thenCheck("Find out which of the two applies, as " + manual.URL + "recovery.md#a-copy-for-testing explains"),
 	},
 	presence.PoolFull: {
 		kind:  ProblemWorker,

@@ -34,7 +34,7 @@ func TestAdviceOnFaults(t *testing.T) {
 			given{reports(presence.Fetches)}, "worker", says{"cannot fetch", "`outbox doctor`"},
 		},
 		"a worker can see a copy that this role cannot": {
-			given{reports(presence.Copy)}, "worker", says{"copy of production", "neon.md"},
+			given{reports(presence.Copy)}, "worker", says{"copy of production", "recovery.md"},
 		},
 		"a full pool needs free connections": {
 			given{reports(presence.PoolFull)}, "worker", says{"1. Free the connections"},

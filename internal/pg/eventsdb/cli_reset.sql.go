@@ -65,42 +65,48 @@ SELECT
         WHERE e.recordable NOT IN ('', $1::text)
     )::boolean AS was_reset,
     (
-        EXISTS (SELECT FROM events.outbox_subscriber)
-        AND NOT EXISTS (
-            SELECT FROM events.outbox_endpoint e WHERE e.recordable <> $1::text
-        )
-    )::boolean AS undecided
+        NOT EXISTS (SELECT FROM events.outbox)
+        AND NOT EXISTS (SELECT FROM events.outbox_scheduled)
+        AND NOT EXISTS (SELECT FROM events.outbox_subscriber)
+        AND NOT EXISTS (SELECT FROM events.outbox_endpoint)
+    )::boolean AS unused
 `
 
 type EndpointDecisionRow struct {
-	WasReset  bool
-	Undecided bool
+	WasReset bool
+	Unused   bool
 }
 
-// Tells apart the databases that have no record of production's endpoint.
+// Describes a database on Neon whose workers do not wait.
 //
 //	was_reset  It is a copy that was reset, and is not on production's endpoint.
-//	undecided  A worker has run, but before the record existed. It can be production or a branch.
+//	unused     It has no event, no subscriber and no declaration. A branch that has run the
+//	           outbox's first migration looks like that, and has recorded its own endpoint.
 func (q *Queries) EndpointDecision(ctx context.Context, server string) (EndpointDecisionRow, error) {
 	row := q.db.QueryRow(ctx, EndpointDecision, server)
 	var i EndpointDecisionRow
-	err := row.Scan(&i.WasReset, &i.Undecided)
+	err := row.Scan(&i.WasReset, &i.Unused)
 	return i, err
 }
 
 const ReleaseCopy = `-- name: ReleaseCopy :exec
 WITH decided AS (
     INSERT INTO events.outbox_endpoint AS e (recordable)
-    VALUES (COALESCE((SELECT m.production_endpoint FROM events.outbox_meta m), ''))
+    VALUES (COALESCE((
+        SELECT NULLIF(m.production_endpoint, current_setting('neon.endpoint_id', true))
+        FROM events.outbox_meta m
+    ), ''))
     ON CONFLICT (singleton) DO UPDATE
     SET recordable = COALESCE(NULLIF(EXCLUDED.recordable, ''), e.recordable, '')
-)
+),
+forgotten AS (DELETE FROM events.outbox_home)
 UPDATE events.outbox_meta
 SET production_endpoint = NULL
 WHERE singleton
 `
 
-// Lets the copy's workers deliver, without recording its endpoint as production's.
+// Lets the copy's workers deliver, without recording it or its endpoint as production's. A dump can
+// have been restored on production's own endpoint, which is then not remembered.
 func (q *Queries) ReleaseCopy(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, ReleaseCopy)
 	return err

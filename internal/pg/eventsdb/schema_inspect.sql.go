@@ -147,6 +147,7 @@ FROM
             ('events.outbox_receipt', 'SELECT DELETE'),
             ('events.outbox_subscriber', 'SELECT INSERT UPDATE'),
             ('events.outbox_group', 'SELECT INSERT UPDATE'),
+            ('events.outbox_home', 'SELECT'),
             ('events.outbox_attempt', 'SELECT INSERT'),
             ('events.outbox_minute', 'SELECT INSERT UPDATE DELETE'),
             ('events.outbox_type', 'SELECT INSERT UPDATE DELETE')

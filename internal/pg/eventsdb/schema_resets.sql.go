@@ -56,18 +56,23 @@ func (q *Queries) CanAddNamespace(ctx context.Context) (bool, error) {
 const DeclareProduction = `-- name: DeclareProduction :execrows
 WITH decided AS (
     INSERT INTO events.outbox_endpoint (recordable)
-    VALUES (CASE WHEN current_setting('neon.endpoint_id', true) <> '' THEN '' END)
+    VALUES (CASE
+        WHEN $1::boolean OR current_setting('neon.endpoint_id', true) <> '' THEN ''
+    END)
     ON CONFLICT (singleton) DO UPDATE SET recordable = EXCLUDED.recordable
-)
+),
+forgotten AS (DELETE FROM events.outbox_home)
 UPDATE events.outbox_meta
-SET production_endpoint = NULLIF($1::text, '')
+SET production_endpoint = CASE
+    WHEN NOT $1::boolean THEN NULLIF(current_setting('neon.endpoint_id', true), '')
+END
 WHERE singleton
 `
 
-// Stores production's endpoint. An empty one takes the record back. No worker records another,
-// unless the outbox has left Neon and returns.
-func (q *Queries) DeclareProduction(ctx context.Context, endpoint string) (int64, error) {
-	result, err := q.db.Exec(ctx, DeclareProduction, endpoint)
+// Replaces the record of production with this server's endpoint, if it has one. RecordEndpoint then
+// adds the database. With `off`, nothing is recorded until the next declaration.
+func (q *Queries) DeclareProduction(ctx context.Context, off bool) (int64, error) {
+	result, err := q.db.Exec(ctx, DeclareProduction, off)
 	if err != nil {
 		return 0, err
 	}
@@ -77,25 +82,54 @@ func (q *Queries) DeclareProduction(ctx context.Context, endpoint string) (int64
 const Endpoints = `-- name: Endpoints :one
 SELECT
     COALESCE((SELECT m.production_endpoint FROM events.outbox_meta m), '')::text AS production,
-    COALESCE(current_setting('neon.endpoint_id', true), '')::text AS server
+    COALESCE(current_setting('neon.endpoint_id', true), '')::text AS server,
+    (
+        NOT EXISTS (SELECT FROM events.outbox_home)
+        AND has_function_privilege(to_regproc('events.outbox_record_endpoint'), 'EXECUTE') IS TRUE
+    )::boolean AS recordable,
+    EXISTS (
+        SELECT FROM events.outbox_home h
+        WHERE h.table_oid <> h.tableoid
+            OR (
+                h.system_id <> (pg_catalog.pg_control_system()).system_identifier
+                AND h.written_by <> h.xmin::text
+            )
+    )::boolean AS restored
 `
 
 type EndpointsRow struct {
 	Production string
 	Server     string
+	Recordable bool
+	Restored   bool
 }
 
-// Returns production's Neon endpoint, and the server's own. Either can be ”.
+// Tells production from its copies.
+//
+//	production  Production's Neon endpoint, or ''.
+//	server      The server's own Neon endpoint, or ''.
+//	recordable  Whether events.outbox_home is empty, and this role may record the database.
+//	restored    Whether a row of that table came from a dump, or by logical replication. Either
+//	            writes the row anew, into a table with another OID or on another server. A physical
+//	            copy and a rewrite of the table keep the OID and the system identifier. pg_upgrade
+//	            keeps the OID and the row's xmin.
 func (q *Queries) Endpoints(ctx context.Context) (EndpointsRow, error) {
 	row := q.db.QueryRow(ctx, Endpoints)
 	var i EndpointsRow
-	err := row.Scan(&i.Production, &i.Server)
+	err := row.Scan(
+		&i.Production,
+		&i.Server,
+		&i.Recordable,
+		&i.Restored,
+	)
 	return i, err
 }
 
 const MayReadEndpoints = `-- name: MayReadEndpoints :one
 SELECT COALESCE(
-    has_table_privilege(to_regclass('events.outbox_meta')::oid, 'SELECT'), false
+    has_table_privilege(to_regclass('events.outbox_meta')::oid, 'SELECT')
+        AND has_table_privilege(to_regclass('events.outbox_home')::oid, 'SELECT'),
+    false
 )::boolean
 `
 
@@ -134,7 +168,7 @@ const RecordEndpoint = `-- name: RecordEndpoint :exec
 SELECT events.outbox_record_endpoint()
 `
 
-// Records the server's endpoint as production's, unless that is decided already.
+// Records this database and its endpoint as production's, unless that is decided already.
 func (q *Queries) RecordEndpoint(ctx context.Context) error {
 	_, err := q.db.Exec(ctx, RecordEndpoint)
 	return err

@@ -111,9 +111,9 @@ The command asks first, and needs --yes without a terminal. A rollback deletes w
 has stored, and the oldest migration created events.outbox.
 
 Version 16 cannot be rolled back while there are named groups or missing subscribers, nor version 17
-while events are scheduled. Rolling back version 27 ends outbox protect, with a warning. Stop the
-workers first. The commands for groups and scheduled events need the newest version, so run them
-before the first rollback.`,
+while events are scheduled. Workers no longer wait in a restored dump after a rollback of version
+30, nor in a new Neon branch after one of 29, or of 27 if you ran outbox protect. Stop the workers
+first. The commands for groups and scheduled events need the newest version, so run them first.`,
 		Example: `  outbox migrate down                roll back the newest migration
   outbox migrate down --all --yes    delete the outbox and all events`,
 	}

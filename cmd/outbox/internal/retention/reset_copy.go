@@ -47,11 +47,10 @@ that production had received. Run it as the owner of schema events.
 On production it would lose events. It therefore accepts no connection URL from a variable, and
 needs the database's name as confirmation. It fails while a worker or a publisher is connected.
 
-On Neon, it refuses an endpoint that is or can be production's. In a branch it ignores outbox run,
-and sessions that have been idle for five seconds, such as a pooler's. Without pg_monitor, another
-role's session counts as idle whenever it has no transaction. Do not reset a production that has
-moved to another endpoint, or a snapshot's preview that will become production: both look like a
-branch.
+In a restored dump or a Neon branch it ignores outbox run, and sessions that have been idle for five
+seconds, such as a pooler's. Without pg_monitor, another role's session counts as idle whenever it
+has no transaction. Do not reset a production that was restored or has moved, or a snapshot's
+preview that will become production: they look like a copy. On Neon, it refuses production.
 
 A hosting provider stays connected as a superuser. Unless you are a superuser too, the command
 ignores such a session if it is not Outbox's, has no transaction, and no event is published for five
@@ -103,20 +102,17 @@ Without --confirm it only names the database that it would reset.`,
 	return cmd
 }
 
-// checkEndpoint returns an error on a Neon endpoint that is or may be production's. isCopy is true
-// if the database is known to be a copy.
+// checkEndpoint returns an error in production on Neon. isCopy is true if the database is known to
+// be a copy.
 func checkEndpoint(ctx context.Context, q *eventsdb.Queries) (p schema.Protection, isCopy bool, err error) {
-	const release = "only if you are sure that it is a branch, run `outbox protect --off` here first"
 	p, err = schema.ReadProtection(ctx, q)
 	if err != nil || p.IsCopy() || p.Server == "" {
 		return p, p.IsCopy(), err
 	}
-	if p.IsProduction() {
-		return p, false, fmt.Errorf("endpoint %q is production: check the URL; %s", p.Server, release)
-	}
 	decision, err := q.EndpointDecision(ctx, p.Server)
-	if decision.Undecided {
-		err = fmt.Errorf("endpoint %q can be production, because no worker has recorded one yet: check the URL; %s", p.Server, release)
+	if err == nil && p.IsProduction() && !decision.Unused {
+		err = fmt.Errorf("endpoint %q is production: check the URL; "+
+			"only if you are sure that it is a branch, run `outbox protect --off` here first", p.Server)
 	}
 	return p, decision.WasReset, needsOwner(err)
 }

@@ -45,8 +45,8 @@ consuming them, use ` + "`outbox tail`" + `.
 
 --dry-run checks flags, files, subscriptions, the database's schema and privileges, brokers and
 --admin-addr. If the worker would fail to start, it fails with the same message. It also fails if a
-broker is not ready, or in a copy of a protected production, whereas a worker would wait. A "not
-checked" line names something that only a real start can show, and does not affect the exit code.
+broker is not ready, or in a copy of production, whereas a worker would wait. A "not checked" line
+names something that only a real start can show, and does not affect the exit code.
 
 SIGINT, SIGTERM or SIGHUP stops the worker after the deliveries in progress. A second signal stops
 it at once.

@@ -2681,6 +2681,14 @@ CREATE TABLE events.outbox_endpoint (
     recordable  TEXT  -- the only endpoint that a worker may record; '' for none, and NULL for any
 );
 
+CREATE TABLE events.outbox_home (
+    table_oid   OID NOT NULL,     -- of this table; two new servers assign the same OIDs
+    system_id   BIGINT NOT NULL,  -- the server's system identifier, which pg_upgrade changes
+    written_by  TEXT              -- the row's own xmin, which pg_upgrade keeps
+);
+ALTER TABLE events.outbox_home REPLICA IDENTITY FULL;
+GRANT SELECT ON events.outbox_home TO PUBLIC;
+
 CREATE FUNCTION events.outbox_record_endpoint() RETURNS VOID
 LANGUAGE sql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
@@ -2688,9 +2696,19 @@ AS $$
     UPDATE events.outbox_meta SET production_endpoint = server
     FROM current_setting('neon.endpoint_id', true) server
     WHERE production_endpoint IS NULL AND server <> ''
-      AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable <> server)
+      AND NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable <> server);
+
+    INSERT INTO events.outbox_home (table_oid, system_id)
+    SELECT 'events.outbox_home'::regclass, system_identifier FROM pg_control_system()
+    WHERE NOT EXISTS (SELECT FROM events.outbox_home)
+      AND (EXISTS (SELECT FROM events.outbox_meta WHERE production_endpoint IS NOT NULL)
+           OR NOT EXISTS (SELECT FROM events.outbox_endpoint WHERE recordable IS NOT NULL));
+
+    UPDATE events.outbox_home SET written_by = xmin::text WHERE written_by IS NULL;
 $$;
 REVOKE ALL ON FUNCTION events.outbox_record_endpoint() FROM PUBLIC;
+
+DO $$ BEGIN PERFORM events.outbox_record_endpoint(); END $$;
 
 CREATE TABLE events.outbox_replica (
     worker       UUID PRIMARY KEY,
@@ -3590,6 +3608,7 @@ DROP TABLE
     events.outbox_endpoint,
     events.outbox_group,
     events.outbox_hold,
+    events.outbox_home,
     events.outbox_mark,
     events.outbox_minute,
     events.outbox_period,
