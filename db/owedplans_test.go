@@ -66,6 +66,12 @@ func checkReaderPlans(t *testing.T, s *planChecker) {
 		{"ExpandOnward", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.ExpandOnward(ctx, eventsdb.ExpandOnwardParams{Subscriber: name, Most: 10_000}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_owed_pkey", "outbox_aggregate_idx", "outbox_pkey", "outbox_mark_pkey", "outbox_stopped_pkey"}, 0},
+		{"BrokenTails", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
+			return ignored(q.BrokenTails(ctx, eventsdb.BrokenTailsParams{Subscriber: "shop/new", Included: all, Excluded: []string{}, PageSize: 100}))
+		}, []string{
+			"all of outbox_subscriber", "all of outbox_meta", "outbox_subscriber_pkey", "outbox_period_pkey", "outbox_unpublished_idx",
+			"outbox_pkey", "outbox_aggregate_idx", "outbox_owed_pkey", "outbox_mark_pkey", "outbox_stopped_pkey",
+		}, 4000},
 		{"Walk", func(ctx context.Context, q *eventsdb.Queries, _ int) error {
 			return ignored(q.Walk(ctx, eventsdb.WalkParams{Subscriber: "shop/new", PageSize: 100}))
 		}, []string{"outbox_subscriber_pkey", "outbox_owed_onward_idx", "outbox_pkey"}, 0},
@@ -79,7 +85,9 @@ func checkReaderPlans(t *testing.T, s *planChecker) {
 		early.explain(t, func(queries *eventsdb.Queries) error { return q.run(t.Context(), queries, 0) })
 	}
 	exec(t, conn, `INSERT INTO events.outbox (id, aggregate_type, aggregate_id, event_type, payload, published_at)
-		SELECT i, 'order', lpad(to_hex(i % 10000), 32, '0')::uuid, 'Placed', '{"data": 1}', now() FROM generate_series(1, 40000) i`,
+		SELECT i, 'order', lpad(to_hex(i % 10000), 32, '0')::uuid, 'Placed', '{"data": 1}',
+			CASE WHEN i NOT BETWEEN 20001 AND 20200 THEN now() END
+		FROM generate_series(1, 40000) i`,
 		"INSERT INTO events.outbox_subscriber (name, group_name, types, since, walked) VALUES ('shop/new', 'shop', '{*}', now(), 0)",
 		register,
 		`INSERT INTO events.outbox_mark SELECT 'shop/mail', i >> 10, bit_or(set_bit(0::bit(1024), i & 1023, 1)) FROM generate_series(1, 30000) i GROUP BY 2`,

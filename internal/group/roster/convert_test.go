@@ -71,12 +71,12 @@ func TestConvert(t *testing.T) {
 		{
 			name: "a subscriber that joins gets neither the attempts nor the dead letters", prepare: oneReader,
 			releases:    []string{"ledger=Paid mail=Paid"},
-			undelivered: "ledger: 2=retry 3=dead 4; mail: 2 4", owed: owedToLedger, mirror: mirror,
+			undelivered: "ledger: 2=retry 3=dead 4; mail: 4", owed: owedToLedger, mirror: mirror,
 		},
 		{
 			name: "a row reader that the release omits keeps its failures", prepare: oneReader,
 			releases:    []string{"books=Paid"},
-			undelivered: "books: 2 4; ledger (missing): 2=retry 3=dead 4", owed: owedToLedger, mirror: mirror,
+			undelivered: "books: 4; ledger (missing): 2=retry 3=dead 4", owed: owedToLedger, mirror: mirror,
 		},
 		{
 			name: "the failures follow a rename", prepare: func(f *fixture) { f.failInRows("books=Paid") },

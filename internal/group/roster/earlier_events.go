@@ -17,7 +17,7 @@ import (
 // addSubscribers registers the new subscribers as missing, with their starting positions.
 func (t *takeover) addSubscribers(ctx context.Context, w work) error {
 	added := w.changes.where(change.adds)
-	if len(added) > 0 && slices.ContainsFunc(slices.Concat(t.state.all(), t.state.others), record.isOwnPoller) {
+	if len(added) > 0 && slices.ContainsFunc(t.state.registered(), record.isOwnPoller) {
 		if err := t.finish(ctx, scans.EndPollersAttempts()); err != nil {
 			return err
 		}
@@ -29,19 +29,16 @@ func (t *takeover) addSubscribers(ctx context.Context, w work) error {
 	if err := t.beginCheckpoints(ctx, added); err != nil {
 		return err
 	}
-	err = t.forEach(ctx, added, func(e Editor, c change) error {
-		// A move must tell the events that have waited from those that are merely unread.
-		if !w.moves().involve(c.after.name) {
-			if err := periods.MarkServed(ctx, e.Queries, c.after.periods, c.after.types); err != nil {
-				return err
-			}
+	return t.forEach(ctx, added, func(e Editor, c change) error {
+		if err := e.skipHandled(ctx, c.after.name); err != nil {
+			return err
 		}
-		return e.skipHandled(ctx, c.after.name)
+		// A move must tell the events that have waited from those that are merely unread.
+		if err := t.reviewBacklog(ctx, e, w, c.after); err != nil || w.moves().involve(c.after.name) {
+			return err
+		}
+		return periods.MarkServed(ctx, e.Queries, c.after.periods, c.after.types)
 	})
-	if err != nil {
-		return err
-	}
-	return t.forEach(ctx, added, func(e Editor, c change) error { return t.reviewBacklog(ctx, e, w, c.after) })
 }
 
 func (t *takeover) addSubscriber(ctx context.Context, e Editor, r record) error {
@@ -69,11 +66,7 @@ func (t *takeover) startOf(r record) (since pgtype.Timestamptz, standby *periods
 // skipHandled marks the events that a new subscriber has handled before a rollback removed it. See
 // [Editor.retire].
 func (e Editor) skipHandled(ctx context.Context, name string) error {
-	access, err := e.Queries.SubscriptionsAccess(ctx)
-	if err != nil || !access.Readable {
-		return err
-	}
-	retirements, err := e.Queries.Retirements(ctx, name)
+	retirements, err := e.retirements(ctx, name)
 	if err != nil || len(retirements) == 0 {
 		return err
 	}
@@ -100,20 +93,52 @@ func (t *takeover) reviewBacklog(ctx context.Context, e Editor, w work, r record
 		}
 		return q.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: r.name, Ids: ids})
 	})
+	newcomers := w.changes.where(change.adds).names()
+	tails := t.mendTails(r.name, types, newcomers)
 	if t.BeginNow {
-		return e.finish(ctx, scan)
+		return e.finish(ctx, scan, tails)
+	}
+	if err := e.finish(ctx, tails); err != nil {
+		return err
 	}
 	more, err := scan(ctx, e.Queries, e.PageSize)
 	if err != nil || len(ids) == 0 {
 		return err
 	}
-	newcomers := w.changes.where(change.adds).names()
 	keptBy, err := e.Queries.GroupsKeeping(ctx, eventsdb.GroupsKeepingParams{ID: slices.Min(ids), ExceptFor: newcomers})
 	t.reports = append(t.reports, func() {
 		t.Log.Info().Str("subscriber", r.name).Int("events", len(ids)).Bool("at_least", more).Strs("kept_by", keptBy).
 			Msg("subscriber_begins_with_backlog: these events are older than the subscriber")
 	})
 	return err
+}
+
+// mendTails keeps a new subscriber from getting an event without the later ones of its aggregate.
+// A subscriber that is the first, or that may replace the service's own poller, gets every
+// unpublished event instead.
+func (t *takeover) mendTails(name string, types periods.Set, newcomers []string) scans.Scan {
+	p := eventsdb.BrokenTailsParams{Subscriber: name, Newcomers: newcomers}
+	p.Included, p.Excluded = periods.Patterns(types.Include), periods.Patterns(types.Exclude)
+	return func(ctx context.Context, q *eventsdb.Queries, pageSize int64) (bool, error) {
+		if others := t.state.registered(); len(others) == 0 || slices.ContainsFunc(others, record.isOwnPoller) {
+			return false, nil
+		}
+		p.PageSize = pageSize
+		page, err := q.BrokenTails(ctx, p)
+		p.AfterID, p.UpTo = page.LastID, page.UpTo
+		if err != nil || len(page.Skipped)+len(page.Owed) == 0 {
+			return page.Scanned == pageSize, err
+		}
+		handled, err := Editor{Queries: q}.handledByRetired(ctx, name, page.Owed)
+		if err != nil {
+			return false, err
+		}
+		owed := slices.DeleteFunc(page.Owed, func(id int64) bool { return handled[id] })
+		if _, err := q.OweSkipped(ctx, eventsdb.OweSkippedParams{Subscriber: name, Ids: owed}); err != nil {
+			return false, err
+		}
+		return page.Scanned == pageSize, q.MarkEvents(ctx, eventsdb.MarkEventsParams{Subscriber: name, Ids: append(page.Skipped, owed...)})
+	}
 }
 
 // beginCheckpoints records the ids that new subscribers have to read: the events

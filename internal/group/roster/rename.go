@@ -104,10 +104,19 @@ func (e Editor) retire(ctx context.Context, name string) error {
 	return e.Queries.ForgetPeriods(ctx, name)
 }
 
+// retirements returns the retired subscribers that have had one of the given subscriber's names.
+func (e Editor) retirements(ctx context.Context, name string) ([]eventsdb.RetirementsRow, error) {
+	access, err := e.Queries.SubscriptionsAccess(ctx)
+	if err != nil || !access.Readable {
+		return nil, err
+	}
+	return e.Queries.Retirements(ctx, name)
+}
+
 // handledByRetired returns those of ids that a retired subscriber has handled under one of the
 // given subscriber's names.
 func (e Editor) handledByRetired(ctx context.Context, name string, ids []int64) (map[int64]bool, error) {
-	retirements, err := e.Queries.Retirements(ctx, name)
+	retirements, err := e.retirements(ctx, name)
 	handled := make(map[int64]bool)
 	for _, retired := range retirements {
 		p := eventsdb.ProgressOfParams{Subscriber: name, HistoryOf: retired.Subscriber, RetiredAt: retired.ForgottenAt, Ids: ids}

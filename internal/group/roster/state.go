@@ -62,6 +62,11 @@ func (s state) all() (list []record) {
 	return list
 }
 
+// registered returns the registered subscribers of all groups.
+func (s state) registered() []record {
+	return slices.DeleteFunc(append(s.all(), s.others...), func(r record) bool { return r.status == unregistered })
+}
+
 func (s state) has(name string) bool { return s.find(name).status != unregistered }
 
 // registration returns the fencing token that all active subscribers of the group have, or 0.

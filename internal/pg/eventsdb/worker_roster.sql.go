@@ -178,6 +178,193 @@ func (q *Queries) BeginWithPeriod(ctx context.Context, arg BeginWithPeriodParams
 	return err
 }
 
+const BrokenTails = `-- name: BrokenTails :one
+WITH
+reader AS MATERIALIZED (
+    SELECT
+        s.since, meta.adopted,
+        GREATEST($1::bigint, meta.adopted) AS after_id,
+        COALESCE(NULLIF($2::bigint, 0), GREATEST(
+            (
+                SELECT newest.id
+                FROM (
+                    SELECT n.id, n.published_at, row_number() OVER (ORDER BY n.id DESC) AS place
+                    FROM events.outbox n
+                ) newest
+                WHERE newest.published_at IS NOT NULL
+                    OR newest.place > 1000 * $3::bigint
+                ORDER BY newest.id DESC
+                LIMIT 1
+            ),
+            (
+                SELECT (max(k.block) << 10) | 1023
+                FROM events.outbox_mark k
+                WHERE k.subscriber = s.name
+            ),
+            0
+        )) AS up_to
+    FROM
+        events.outbox_subscriber s,
+        (SELECT COALESCE(max(m.adopted_up_to), 0) AS adopted FROM events.outbox_meta m) meta
+    WHERE s.name = $4::text
+),
+standby AS MATERIALIZED (
+    SELECT
+        range_agg(p.unpublished) AS unpublished,
+        COALESCE(range_agg(p.unread - COALESCE(p.unpublished, '{}')), '{}') AS arrived
+    FROM events.outbox_period p
+    WHERE p.subscriber = $4::text
+        AND p.served = '{}'
+),
+page AS MATERIALIZED (
+    (
+        SELECT e.id
+        FROM events.outbox e
+        WHERE e.published_at IS NULL
+            AND e.id > (SELECT reader.after_id FROM reader)
+            AND e.id <= (SELECT reader.up_to FROM reader)
+        ORDER BY e.id
+        LIMIT $3::bigint
+    )
+    UNION
+    SELECT generate_series(
+        GREATEST(r.first_id, reader.after_id + 1), LEAST(r.last_id, reader.up_to)
+    )
+    FROM reader, standby, events.outbox_ranges(standby.unpublished) r
+    ORDER BY 1
+    LIMIT $3::bigint
+),
+own AS NOT MATERIALIZED (
+    SELECT
+        e.id, e.aggregate_type, e.aggregate_id, e.event_type, e.published_at,
+        COALESCE(e.published_at, 'infinity') >= (SELECT reader.since FROM reader)
+            AND NOT EXISTS (SELECT FROM events.outbox_bit($4::text, e.id))
+        OR EXISTS (
+            SELECT FROM events.outbox_owed w
+            WHERE w.outbox_id = e.id AND w.subscriber || '' IN ($4::text, '')
+            OFFSET 0
+        ) AS gets
+    FROM events.outbox e
+    WHERE e.event_type LIKE ANY ($5::text[])
+        AND NOT e.event_type LIKE ANY ($6::text[])
+),
+heads AS MATERIALIZED (
+    SELECT own.aggregate_type, own.aggregate_id, min(own.id) AS id
+    FROM own
+    WHERE own.id = ANY (ARRAY(SELECT page.id FROM page)) AND own.gets
+    GROUP BY 1, 2
+),
+broken AS MATERIALIZED (
+    SELECT h.aggregate_type, h.aggregate_id, h.id AS first_id, gap.id AS last_id
+    FROM heads h, LATERAL (
+        SELECT l.id
+        FROM own l
+        WHERE l.aggregate_type = ANY (ARRAY[h.aggregate_type]) AND l.aggregate_id = h.aggregate_id
+            AND l.id > h.id AND NOT l.gets
+        ORDER BY l.aggregate_type DESC, l.id DESC
+        LIMIT 1
+    ) gap
+    WHERE (
+        SELECT b.gets AND b.published_at IS NULL
+        FROM own b
+        WHERE b.aggregate_type = ANY (ARRAY[h.aggregate_type]) AND b.aggregate_id = h.aggregate_id
+            AND b.id < h.id AND b.id > (SELECT reader.adopted FROM reader)
+        ORDER BY b.aggregate_type DESC, b.id DESC
+        LIMIT 1
+    ) IS NOT TRUE
+),
+spans AS (
+    SELECT span.id, span.gets, span.needed
+    FROM broken k, LATERAL (
+        SELECT
+            o.id, o.gets,
+            bool_or(o.gets AND o.published_at IS NULL AND (
+                EXISTS (
+                    SELECT FROM events.outbox_owed u
+                    WHERE u.outbox_id = o.id AND u.subscriber || '' = ''
+                    OFFSET 0
+                )
+                OR NOT EXISTS (
+                    SELECT FROM events.outbox_subscriber t
+                    WHERE t.name <> ALL ($7::text[])
+                        AND o.event_type LIKE ANY (t.patterns)
+                )
+            )) OVER (ORDER BY o.aggregate_type, o.id) AS needed
+        FROM own o
+        WHERE o.aggregate_type = ANY (ARRAY[k.aggregate_type]) AND o.aggregate_id = k.aggregate_id
+            AND o.id BETWEEN k.first_id AND k.last_id
+            AND NOT EXISTS (SELECT FROM events.outbox_stop($4::text, o.id))
+    ) span
+)
+SELECT
+    (SELECT count(*) FROM page)::bigint AS scanned,
+    (SELECT COALESCE(max(page.id), 0) FROM page)::bigint AS last_id,
+    (SELECT reader.up_to FROM reader)::bigint AS up_to,
+    (array_agg(spans.id) FILTER (
+        WHERE spans.gets AND NOT spans.id <@ (SELECT standby.arrived FROM standby)
+    ))::bigint[] AS skipped,
+    (array_agg(spans.id) FILTER (WHERE spans.needed))::bigint[] AS owed
+FROM spans
+`
+
+type BrokenTailsParams struct {
+	AfterID    int64
+	UpTo       int64
+	PageSize   int64
+	Subscriber string
+	Included   []string
+	Excluded   []string
+	Newcomers  []string
+}
+
+type BrokenTailsRow struct {
+	Scanned int64
+	LastID  int64
+	UpTo    int64
+	Skipped []int64
+	Owed    []int64
+}
+
+// Scans a page of the events that were unpublished at a new subscriber's start, and finds the
+// aggregates of which it would get an event, but skip a later one. Only the types count that match
+// `included` but not `excluded`. For the next page, pass last_id as after_id, and up_to as it is.
+//
+//	up_to    No later event is published or marked, so the backlog behind it needs no search.
+//	skipped  The events that it would get before the last one that it skips.
+//	owed     If no subscriber but the `newcomers` wants one of those, it must not be skipped.
+//	         `owed` then has that event, and all up to the last skipped one.
+//
+// The events of an adopted table are left out, because a new subscriber may replace its poller.
+// rule:pending
+// Indexes: outbox_unpublished_idx, outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey,
+// outbox_mark_pkey, outbox_stopped_pkey.
+// reader: the bounds of the scan. The search for up_to gives up after a thousand pages.
+// standby: the ids that were unpublished when the worker became a standby, and those that have
+// arrived since. The latter are never skipped.
+// own: the events of the subscriber's types. It gets an unclaimed one even if that is marked.
+// broken: each aggregate's last skipped event. An aggregate that continues from an earlier page has
+// been searched already.
+func (q *Queries) BrokenTails(ctx context.Context, arg BrokenTailsParams) (BrokenTailsRow, error) {
+	row := q.db.QueryRow(ctx, BrokenTails,
+		arg.AfterID,
+		arg.UpTo,
+		arg.PageSize,
+		arg.Subscriber,
+		arg.Included,
+		arg.Excluded,
+		arg.Newcomers,
+	)
+	var i BrokenTailsRow
+	err := row.Scan(
+		&i.Scanned,
+		&i.LastID,
+		&i.UpTo,
+		&i.Skipped,
+		&i.Owed,
+	)
+	return i, err
+}
+
 const EndNeedlessWalks = `-- name: EndNeedlessWalks :exec
 UPDATE events.outbox_subscriber s
 SET walked = NULL,
@@ -633,7 +820,7 @@ func (q *Queries) SetMissing(ctx context.Context, names []string) error {
 const Walk = `-- name: Walk :one
 WITH
 walker AS MATERIALIZED (
-    SELECT s.name, s.since, s.walked
+    SELECT s.name, s.since, s.walked, s.patterns
     FROM events.outbox_subscriber s
     WHERE s.name = $2::text
         AND s.walked IS NOT NULL
@@ -648,11 +835,44 @@ walker AS MATERIALIZED (
     FOR NO KEY UPDATE OF s SKIP LOCKED
 ),
 slice AS MATERIALIZED (
-    SELECT e.id, e.published_at
+    SELECT e.id, e.published_at, e.occurred_at, e.event_type, e.aggregate_type, e.aggregate_id
     FROM events.outbox e
     WHERE e.id > (SELECT w.walked FROM walker w)
     ORDER BY e.id
     LIMIT $1::bigint
+),
+late AS MATERIALIZED (
+    SELECT d.aggregate_type, d.aggregate_id, min(d.id) AS first_id, array_agg(d.id) AS ids
+    FROM slice d, walker
+    WHERE d.published_at >= walker.since AND d.event_type LIKE ANY (walker.patterns) AND (
+        d.occurred_at < walker.since
+        OR d.id < (SELECT max(o.id) FROM slice o, walker v WHERE o.published_at < v.since)
+    )
+    GROUP BY 1, 2
+),
+skipped AS (
+    SELECT d.id FROM slice d, walker WHERE d.published_at < walker.since
+    UNION ALL
+    SELECT u.id
+    FROM late, walker, LATERAL (
+        SELECT l.id
+        FROM events.outbox l
+        WHERE l.aggregate_type = ANY (ARRAY[late.aggregate_type])
+            AND l.aggregate_id = late.aggregate_id AND l.id > late.first_id
+            AND l.event_type LIKE ANY (walker.patterns)
+            AND CASE WHEN l.published_at IS NOT NULL THEN l.published_at < walker.since
+                ELSE l.occurred_at < walker.since
+                    AND EXISTS (SELECT FROM events.outbox_bit(walker.name, l.id))
+            END
+            AND NOT EXISTS (
+                SELECT FROM events.outbox_owed w
+                WHERE w.outbox_id = l.id AND w.subscriber || '' = walker.name
+                OFFSET 0
+            )
+        ORDER BY l.aggregate_type DESC, l.id DESC
+        LIMIT 1
+    ) gap, unnest(late.ids) AS u (id)
+    WHERE u.id < gap.id
 ),
 marked AS (
     INSERT INTO events.outbox_mark AS k (subscriber, block, bits)
@@ -660,8 +880,7 @@ marked AS (
         $2::text,
         d.id >> 10,
         bit_or(set_bit(0::bit(1024), (d.id & 1023)::int, 1))
-    FROM slice d, walker
-    WHERE d.published_at < walker.since
+    FROM skipped d
     GROUP BY 2
     ORDER BY 2
     ON CONFLICT (subscriber, block) DO UPDATE
@@ -695,15 +914,18 @@ type WalkRow struct {
 }
 
 // Runs the next page of a subscriber's walk, which SaveSubscriber has started. It marks the events
-// that were published before `since`.
+// that were published before `since`, and the published ones that precede a skipped event of their
+// aggregate. BrokenTails has dealt with the unpublished ones.
 //
 // The last page returns `ended`. Other pages return the id reached. last_id is the highest id in
 // the table. No row is returned if another replica is running the walk, or if onward rows have yet
 // to be expanded.
 // rule:pending
-// Index: outbox_pkey.
+// Indexes: outbox_pkey, outbox_aggregate_idx, outbox_owed_pkey, outbox_mark_pkey.
 // walker: locks the subscriber.
 // slice: the next page of events.
+// late: the events that are older than `since`, but were published after it, by aggregate.
+// skipped: an unpublished event that is marked is a dead letter that the subscriber has skipped.
 func (q *Queries) Walk(ctx context.Context, arg WalkParams) (WalkRow, error) {
 	row := q.db.QueryRow(ctx, Walk, arg.PageSize, arg.Subscriber)
 	var i WalkRow

@@ -79,6 +79,7 @@ func (m *model) takeOver(r release, queued []string) {
 	}
 	for _, s := range m.all() {
 		s.widenWaits()
+		m.followTail(s)
 		removed := s.running && !r.has(s.name)
 		if removed {
 			s.goMissing()
@@ -201,6 +202,7 @@ func (m *model) merge(from, into *subscriber) {
 			delete(into.waits, t)
 		}
 	}
+	clear(into.tail)
 	into.running = running
 	into.registered = true
 	into.hadStandby = from.hadStandby || into.hadStandby
@@ -218,6 +220,7 @@ func (m *model) reassign(r release, t eventType) {
 		case wants && !s.types[t]:
 			m.admit(s, t, r)
 			m.add(s, t)
+			s.tail[t] = !s.registered
 		case !wants && s.types[t]:
 			s.types[t] = false
 			s.waits[t] = debt{duty: must, backlog: true}

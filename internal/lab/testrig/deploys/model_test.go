@@ -103,6 +103,7 @@ type subscriber struct {
 	waits      map[eventType]debt        // what it owes for a new event of another type
 	continues  map[eventType]set[string] // whose work on each type the author has handed to it
 	leftover   set[eventType]            // see keepPatterns
+	tail       set[eventType]            // the types that it has had since its first start, without a move
 	debts      map[*event]debt
 	withdrawn  map[*event]*withdrawal
 	repeats    map[*event]repeat
@@ -123,6 +124,7 @@ func (m *model) subscriber(name string) *subscriber {
 			waits:     map[eventType]debt{},
 			continues: map[eventType]set[string]{},
 			leftover:  set[eventType]{},
+			tail:      set[eventType]{},
 			debts:     map[*event]debt{},
 			withdrawn: map[*event]*withdrawal{},
 			repeats:   map[*event]repeat{},
@@ -189,6 +191,7 @@ func (m *model) book(e *event, name string, by *replica) error {
 			return fmt.Errorf("%w: %s by %s, want the aggregate's earlier %s first", errOrder, e, name, earlier)
 		}
 	}
+	m.requireTail(s, e)
 	s.noteBooking(e)
 	return nil
 }

@@ -201,6 +201,16 @@ var tableStories = map[string]string{
 	"a discard is audited":          "named audit; start a=Refund; fail Refund x; withdraw Refund; inspect; discard; archive; inspect",
 }
 
+// tailStories keep an event unpublished, and publish a later one of its aggregate. Then a new
+// subscriber of both types starts.
+var tailStories = map[string]string{
+	"a retry":              "start a=OrderA b=OrderB; fail OrderA x a; publish OrderB x",
+	"a pause":              "start a=OrderA b=OrderB; pause a; publish OrderA x; publish OrderB x",
+	"a missing subscriber": "start a=OrderA b=OrderB; stop all; start b=OrderB; publish OrderA x; publish OrderB x",
+	"no subscriber":        "start b=OrderB; publish OrderA x; publish OrderB x; publish OrderB x",
+	"a later dead letter":  "start a=OrderA b=OrderB; fail OrderA x a; reject OrderB x",
+}
+
 // teller returns a function that plays a story as a subtest.
 func (s *stage) teller(t *testing.T) func(name, story string) {
 	return func(name, story string) {
@@ -233,6 +243,14 @@ func TestStories(t *testing.T) {
 	}
 	for name, story := range tableStories {
 		tell(name, story)
+	}
+	for name, steps := range tailStories {
+		next := "b=OrderB new=Order*"
+		if strings.Contains(steps, "a=OrderA") {
+			next = "a=OrderA " + next
+		}
+		tell("a tail after "+name+", rolling", "named;"+steps+"; inspect; start "+next+"; stop old; inspect")
+		tell("a tail after "+name+", with downtime", "unnamed;"+steps+"; inspect; stop all; start "+next+"; inspect")
 	}
 	for _, ending := range lateSuccessEndings {
 		tell("after a late success, "+ending, lateSuccess+ending)
