@@ -162,13 +162,12 @@ func WithFormerName(name string) SubscribeOption { return dispatch.WithFormerNam
 func WithFormerSubscriber(name string) SubscribeOption { return dispatch.WithFormerSubscriber(name) }
 
 // WithUnrelatedSubscriber declares that the subscription's event type does not move here from the
-// named subscriber. Suppose that one deploy drops a type from "ledger" and adds it to "mail". By
-// default, Outbox treats that as a move (see [WithFormerSubscriber]), provided that both
-// subscribers name the type without a wildcard.
+// named subscriber. Suppose that one deploy drops a type from "ledger" and adds it to "mail". Run
+// then fails, unless "mail" has this option, [WithFormerSubscriber] or [WithFormerName].
 //
-// If "mail" subscribes with WithUnrelatedSubscriber("ledger"), it starts as it would with any added
-// type. The events also wait for "ledger", in case it subscribes to the type again. A rollback
-// moves nothing either.
+// With WithUnrelatedSubscriber("ledger"), "mail" starts as it would with any added type, so both
+// can get the same event. The events also wait for "ledger", in case it subscribes to the type
+// again. A rollback moves nothing either.
 func WithUnrelatedSubscriber(name string) SubscribeOption {
 	return dispatch.WithUnrelatedSubscriber(name)
 }

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/outbox/outbox/admin"
@@ -29,8 +30,15 @@ func (h *randomHistory) oneOf(choices ...string) string { return choices[h.rando
 
 func (h *randomHistory) deploy(program int) {
 	var subscriptions []string
-	for _, i := range h.random.Perm(2)[:1+h.random.IntN(2)] {
-		subscriptions = append(subscriptions, randomSubscribers[program][i]+"="+h.oneOf("Paid", "Odd", "P*", "*")+h.oneOf("", "", "!"))
+	names := randomSubscribers[program]
+	types := [2]string{h.oneOf("Paid", "Odd", "P*", "*"), h.oneOf("Paid", "Odd", "P*", "*")}
+	chosen := h.random.Perm(2)[:1+h.random.IntN(2)]
+	declaration := "<!"
+	if len(chosen) == 2 && types[0] != types[1] && !strings.Contains(types[0]+types[1], "*") {
+		declaration = "<"
+	}
+	for _, i := range chosen {
+		subscriptions = append(subscriptions, names[i]+"="+types[i]+h.oneOf("", "", "!")+declaration+names[1-i])
 	}
 	h.t.Logf("group %q runs %v", h.groups[program], subscriptions)
 	h.runOnce(h.groups[program], subscriptions...)

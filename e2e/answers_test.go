@@ -48,6 +48,8 @@ func (p *programs) runOnce(group string, subscriptions ...string) {
 	w, err := outbox.NewWorker(configure(p.t, outbox.Config{DatabaseURL: p.db.URL, Group: orUnnamed(group)}))
 	p.must(err)
 	for _, s := range subscriptions {
+		s, options := declared(s)
+		options = append(options, outbox.WithReceived(!strings.HasSuffix(s, "~")))
 		name, eventType, _ := strings.Cut(strings.TrimRight(s, "!~"), "=")
 		handle := func(_ context.Context, e *outbox.Event) error {
 			if strings.HasSuffix(s, "!") {
@@ -56,7 +58,7 @@ func (p *programs) runOnce(group string, subscriptions ...string) {
 			p.take(name, e)
 			return nil
 		}
-		w.Subscribe(eventType, name, outbox.HandlerFunc(handle), outbox.WithReceived(!strings.HasSuffix(s, "~")))
+		w.Subscribe(eventType, name, outbox.HandlerFunc(handle), options...)
 	}
 	_, err = w.Drain(p.t.Context())
 	p.must(err)

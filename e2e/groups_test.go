@@ -28,16 +28,32 @@ func newPrograms(t *testing.T) *programs {
 	return &programs{t: t, db: pgtest.Database(t)}
 }
 
-// start runs a worker with subscribers such as "mail" or "mail=Paid".
+// start runs a worker with subscribers such as "mail" or "mail=Paid": see also [declared].
 func (p *programs) start(cfg outbox.Config, subscribers ...string) *running {
 	p.t.Helper()
 	cfg.DatabaseURL = p.db.URL
 	return startWorker(p.t, cfg, func(w *outbox.Worker) {
 		for _, s := range subscribers {
+			s, options := declared(s)
 			name, eventType, _ := strings.Cut(s, "=")
-			w.Subscribe(cmp.Or(eventType, outbox.AnyType), name, outbox.HandlerFunc(func(_ context.Context, e *outbox.Event) error { p.take(name, e); return nil }))
+			take := func(_ context.Context, e *outbox.Event) error { p.take(name, e); return nil }
+			w.Subscribe(cmp.Or(eventType, outbox.AnyType), name, outbox.HandlerFunc(take), options...)
 		}
 	})
+}
+
+// declared splits the declarations off a subscription. "mail=Paid<ledger" declares a move from
+// ledger, and "mail=Paid<!ledger" that the two are unrelated.
+func declared(text string) (subscription string, options []outbox.SubscribeOption) {
+	parts := strings.Split(text, "<")
+	for _, giver := range parts[1:] {
+		option := outbox.WithFormerSubscriber(giver)
+		if giver, isUnrelated := strings.CutPrefix(giver, "!"); isUnrelated {
+			option = outbox.WithUnrelatedSubscriber(giver)
+		}
+		options = append(options, option)
+	}
+	return parts[0], options
 }
 
 func (p *programs) stop(w *running) {

@@ -16,6 +16,7 @@ import (
 	"github.com/outbox/outbox/internal/operate/delivery"
 	"github.com/outbox/outbox/internal/operate/inspect"
 	"github.com/outbox/outbox/internal/operate/status"
+	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
 func (r *running) logged(text string) {
@@ -140,7 +141,7 @@ func TestStrayProgramHoldsUpOnlyTheArchive(t *testing.T) {
 	p := newPrograms(t)
 	cfg := outbox.Config{Group: "shop"}
 	p.start(cfg, "mail")
-	stray := p.start(cfg, "stray")
+	stray := p.start(cfg, "stray<!mail")
 	p.publish(10)
 	p.allPublished()
 	p.db.Exec(t, "DELETE FROM events.outbox")
@@ -234,21 +235,33 @@ func TestLargeMoveWithAReplay(t *testing.T) {
 	_, err := actions.Replay(t.Context(), p.db.Pool, "shop/mail", actions.ReplayOptions{Since: time.Now().Add(-time.Hour)})
 	p.must(err)
 	p.publishType("Paid", 10)
-	p.gotInOrder(p.start(cfg, "mail=Placed", "ledger=Paid"), "ledger", 11_010)
+	p.gotInOrder(p.start(cfg, "mail=Placed", "ledger=Paid<mail"), "ledger", 11_010)
 	p.exactly("mail", 11_000)
 }
 
-func TestUndeclaredRenameIsQuestioned(t *testing.T) {
+// A standby was checked against an earlier version than the one that it would now replace. It must
+// neither take over nor keep the next version from doing so.
+func TestStandbyThatNowNeedsADeclaration(t *testing.T) {
 	p := newPrograms(t)
 	cfg := outbox.Config{Group: "shop"}
-	old := p.start(cfg, "audit=Paid", "ledger=Paid", "mail=Placed")
-	standby := p.start(cfg, "audit=Paid", "books=Paid")
-	standby.logged(`"subscriber":"shop/books","from":"shop/ledger"`)
-	p.stop(old)
-	p.advised(status.ProblemMissing, "outbox subscriber rename shop/ledger shop/books")
-	if n := strings.Count(fmt.Sprint(p.problems(status.ProblemMissing)), "Was it renamed"); n != 1 {
-		t.Errorf("%d questions", n)
-	}
+	p.stop(p.start(cfg, "audit=Placed"))
+	other := p.db.Connect(t) // It stands for a version that takes over and adds "ledger".
+	_, err := other.Exec(t.Context(), "SELECT pg_advisory_lock($1, 0)", pgnames.KeysOf(1).Owner)
+	p.must(err)
+	canary := p.start(cfg, "audit=Placed", "books=Paid")
+	p.db.Exec(t, `INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since)
+		VALUES ('shop/ledger', 'shop', '{Paid}', '{Paid}', '-infinity')`)
+	p.must(other.Close(t.Context()))
+	pgtest.Eventually(t, func() error {
+		if log := canary.log.String(); !strings.Contains(log, "this deploy takes") {
+			return fmt.Errorf("the log names no refusal: %s", log)
+		}
+		return nil
+	})
+	p.publishType("Paid", 5)
+	p.gotInOrder(p.start(cfg, "audit=Placed", "ledger=Paid"), "ledger", 5)
+	p.stop(canary)
+	p.exactly("books", 0)
 }
 
 func TestGroupRenameAfterTheDeploy(t *testing.T) {
@@ -318,13 +331,13 @@ func TestAnswersAcrossMovesAndMerges(t *testing.T) {
 		p.emit("Paid")
 		p.runOnce("shop", "mail=Placed", "mail=Paid")
 		p.emit("Paid")
-		p.runOnce("shop", "mail=Placed", "ledger=Paid")
+		p.runOnce("shop", "mail=Placed", "ledger=Paid<mail")
 	}
 	p.answers("shop/mail", "D-D-")
 	p.answers("shop/ledger", "-D-D")
 
 	p.emit("Paid")
-	p.runOnce("shop", "mail=Placed", "books=Paid")
+	p.runOnce("shop", "mail=Placed", "books=Paid<!ledger")
 	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
 	for id, want := range map[int64]string{1: "shop/mail", 2: "shop/books", 3: "shop/mail", 4: "shop/books", 5: "shop/books"} {
 		detail, err := inspect.Show(t.Context(), p.db.Pool, id)
@@ -347,8 +360,8 @@ func TestHandledEventIsNotClaimedAgain(t *testing.T) {
 	p.gotInOrder(p.start(outbox.Config{Group: unnamed}, "mail=Placed", "ledger=Paid"), "ledger", 1)
 }
 
-// A release joins two subscribers without a declaration. The first merge must remember which
-// events the removed name has handled, although the remaining one had skipped them.
+// A release joins two subscribers, and wrongly calls them unrelated. The first merge must remember
+// which events the removed name has handled, although the remaining one had skipped them.
 func TestTwoMergesIntoOneName(t *testing.T) {
 	p := newPrograms(t)
 	p.runOnce("shop", "books=Placed", "refunds=Paid")
@@ -356,7 +369,7 @@ func TestTwoMergesIntoOneName(t *testing.T) {
 	p.must(err)
 	p.emit("Paid", "Paid")
 	p.runOnce("shop", "books=Placed", "refunds=Paid")
-	p.runOnce("shop", "ledger=Placed", "ledger=Paid")
+	p.runOnce("shop", "ledger=Placed<!books", "ledger=Paid<!refunds")
 	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/books", "shop/ledger"))
 	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/refunds", "shop/ledger"))
 	p.must(actions.Resume(t.Context(), p.db.Pool, "shop/ledger", actions.Order{}))
@@ -364,19 +377,19 @@ func TestTwoMergesIntoOneName(t *testing.T) {
 	p.gotInOrder(p.start(outbox.Config{Group: "shop"}, "books=Placed", "refunds=Paid"), "refunds", 1)
 }
 
-// These are the steps of docs/groups.md for an undeclared rename that has also moved a type.
+// A release has renamed a subscriber and moved a type, but has called the subscribers unrelated.
 func TestRepairOfARenameWithAMove(t *testing.T) {
 	p := newPrograms(t)
 	cfg := outbox.Config{Group: "shop"}
 	p.stop(p.start(cfg, "ledger=Placed", "ledger=Paid"))
-	w := p.start(cfg, "books=Placed", "refunds=Paid")
+	w := p.start(cfg, "books=Placed<!ledger", "refunds=Paid<!ledger")
 	p.publishType("Paid", 3)
 	p.wait(t, "refunds", 3)
 	p.stop(w)
 	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/ledger", "shop/books"))
 	p.must(actions.Rename(t.Context(), p.db.Pool, "shop/refunds", "shop/books"))
 	p.publishType("Paid", 2)
-	p.gotInOrder(p.start(cfg, "books=Placed", "refunds=Paid"), "refunds", 5)
+	p.gotInOrder(p.start(cfg, "books=Placed", "refunds=Paid<books"), "refunds", 5)
 	p.publishType("Paid", 1)
 	p.gotInOrder(p.start(cfg, "ledger=Placed", "ledger=Paid"), "ledger", 1)
 }

@@ -208,13 +208,14 @@ func testWorkerInAnyGroup(t *testing.T, group string) {
 		subscribe := func(names ...string) func(*outbox.Worker) {
 			return func(w *outbox.Worker) {
 				for _, name := range names {
-					w.Subscribe("Placed", name, handler)
+					name, options := declared(name)
+					w.Subscribe("Placed", name, handler, options...)
 				}
 			}
 		}
 		startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, subscribe("shipping", "receipts"))
 		same := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, subscribe("receipts", "shipping"))
-		other := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, subscribe("analytics"))
+		other := startWorker(t, outbox.Config{DatabaseURL: db.URL, Group: orUnnamed(group)}, subscribe("analytics<!shipping<!receipts"))
 		pgtest.Eventually(t, func() error {
 			if log := other.log.String(); !strings.Contains(log, `"owner_delivers_to":"receipts, shipping","this_worker_delivers_to":"analytics"`) {
 				return fmt.Errorf("the log of the other program says\n%s", log)

@@ -394,8 +394,8 @@ REVOKE ALL ON FUNCTION events.outbox_notify() FROM PUBLIC;
             LOCK TABLE events.outbox IN ACCESS EXCLUSIVE MODE;
             holders := '{}';
             SET LOCAL lock_timeout = '40ms';
-            LOCK TABLE events.outbox_owed, events.outbox_delivery, events.outbox_committing
-                IN ACCESS EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_owed, events.outbox_delivery, events.outbox_committing,
+                events.outbox_group IN ACCESS EXCLUSIVE MODE;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
             -- A long transaction must not make publishers wait many times.
@@ -410,6 +410,8 @@ REVOKE ALL ON FUNCTION events.outbox_notify() FROM PUBLIC;
             END IF;
         END;
     END LOOP;
+
+    ALTER TABLE events.outbox_group ADD COLUMN IF NOT EXISTS versions TEXT[];
 
     -- This index cost every insert. The operators' queries read outbox_retry_due_idx instead.
     DROP INDEX IF EXISTS events.outbox_retry_aggregate_idx;
@@ -775,7 +777,7 @@ REVOKE ALL ON FUNCTION events.outbox_note_publish, events.outbox_queue_last,
             holders := '{}';
             SET LOCAL lock_timeout = '40ms';
             LOCK TABLE events.outbox_owed, events.outbox_delivery IN SHARE ROW EXCLUSIVE MODE;
-            LOCK TABLE events.outbox_committing IN ACCESS EXCLUSIVE MODE;
+            LOCK TABLE events.outbox_committing, events.outbox_group IN ACCESS EXCLUSIVE MODE;
             DROP TABLE IF EXISTS events.outbox_home;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
@@ -831,6 +833,8 @@ REVOKE ALL ON FUNCTION events.outbox_note_publish, events.outbox_queue_last,
     ELSIF enabled = 'D' THEN
         ALTER TABLE events.outbox DISABLE TRIGGER outbox_notify;
     END IF;
+
+    ALTER TABLE events.outbox_group DROP COLUMN IF EXISTS versions;
 
     CREATE OR REPLACE FUNCTION events.outbox_schema_version() RETURNS INTEGER
     LANGUAGE sql STABLE PARALLEL SAFE

@@ -51,6 +51,7 @@ func (p *Poller) runTerms(ctx, statementCtx context.Context) *partitionlock.Owne
 			p.cfg.Suspect("the owner's session has gone silent")
 		}
 		p.elector.Abandon(ctx, ownership, err)
+		_ = pause.For(ctx, time.Until(p.registerAt)) // Acquire checks ctx.
 	}
 }
 
@@ -86,7 +87,7 @@ func (p *Poller) serve(ctx, statementCtx context.Context, ownership *partitionlo
 }
 
 // register records this worker's subscribers in the database. If that fails on a healthy
-// connection, it waits before returning, so that the worker does not reconnect in a tight loop.
+// connection, the worker waits without the group's lock, so that another version can take over.
 func (p *Poller) register(ctx context.Context, ownership *partitionlock.Ownership) error {
 	var registration int64
 	err := p.identify(ctx, ownership.Conn)
@@ -105,7 +106,7 @@ func (p *Poller) register(ctx context.Context, ownership *partitionlock.Ownershi
 	}
 	if err != nil && ctx.Err() == nil && !ownership.Conn.IsClosed() {
 		p.fetchFailed(err)
-		_ = pause.For(ctx, registerBackoff)
+		p.registerAt = time.Now().Add(registerBackoff)
 	}
 	if err != nil {
 		return err

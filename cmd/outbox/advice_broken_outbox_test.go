@@ -34,7 +34,7 @@ import (
 // brokenOutbox is an outbox with many problems at once, so that each stands beside unrelated ones:
 //
 //   - The groups search and stock are down. Each has a subscriber "mail", as the running group has.
-//   - "-audit" is missing, and "-old name" is renamed without a declaration.
+//   - "-audit" and "-old name" are missing.
 //   - mail and ledger have each dropped a type, and each waits for an abandoned canary.
 //   - mail fails two types, and ledger fails one of them with the same error.
 //   - mail has dead letters, and "-report" and "-digest" are paused.
@@ -63,7 +63,7 @@ var (
 	}
 	runningRelease = subscriptions{
 		"mail": {"Paid", "Bounced", "Jammed", "Refused"}, "ledger": {"Paid", "Bounced"},
-		"-report": {"Paid"}, "-digest": {"Paid"}, "-new name": {"Moved"},
+		"-report": {"Paid"}, "-digest": {"Paid"},
 	}
 	canaryRelease = runningRelease.with(subscriptions{"mail": {"Voucher*"}, "ledger": {"VoucherUsed"}})
 	// The canary's pattern covers the type that mail has dropped.
@@ -289,14 +289,6 @@ func (b *brokenOutbox) press(link string) {
 	if response.Code != http.StatusSeeOther {
 		b.t.Fatalf("%s: %d %s", link, response.Code, response.Body)
 	}
-}
-
-// followStopped follows a command while the workers are stopped.
-func (b *brokenOutbox) followStopped(command string) {
-	b.t.Helper()
-	b.stop()
-	b.follow(command)
-	b.stop = b.start(b.group, runningRelease)
 }
 
 func (b *brokenOutbox) wantProblems(want []string) {

@@ -192,7 +192,7 @@ func TestAdviceOnNames(t *testing.T) {
 	t.Parallel()
 	const (
 		mail = "run --once --sink mail=discard --group="
-		post = "run --once --sink post=discard --group="
+		post = "run --once --sink post=discard --sink-unrelated-subscriber post=mail --group="
 	)
 	for name, tt := range map[string]struct {
 		before           []string

@@ -39,10 +39,6 @@ var adviceRows = []adviceRow{
 	{name: "group is down", kind: status.ProblemDown, command: "outbox group forget", about: "search", own: []string{"search/mail Paid"}},
 	{name: "missing", kind: status.ProblemMissing, command: "outbox subscriber forget", subscriber: "-audit", own: []string{"-audit Audited"}},
 	{
-		name: "renamed", kind: status.ProblemMissing, command: "outbox subscriber rename", subscriber: "-old name",
-		own: []string{"-old name Moved"}, follow: (*brokenOutbox).followStopped,
-	},
-	{
 		name: "dropped type", kind: status.ProblemAwaited, command: "outbox group forget-standby", subscriber: "ledger", about: "dropped",
 		own: []string{"ledger " + refund},
 	},

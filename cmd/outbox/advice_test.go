@@ -41,7 +41,7 @@ func TestAdviceStartsNoOtherProgram(t *testing.T) {
 	both("Start its program again", "outbox group forget billing")
 	advises(t, db, "events show 1", "billing/ledger has no worker")
 
-	startWorker(t, db, "--group", "billing", "--sink", "stray=stdout").stdout.waitFor(t, lines(1))
+	startWorker(t, db, "--group", "billing", "--sink", "stray=stdout", "--sink-unrelated-subscriber", "stray=ledger", "--sink-unrelated-subscriber", "stray=mail").stdout.waitFor(t, lines(1))
 	both("program again", "outbox subscriber forget billing/ledger")
 	advises(t, db, "events show 1", "billing/ledger is missing")
 

@@ -106,7 +106,7 @@ func TestDrillProgramsDifferAndEventsWait(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			d := startDrill(t, mode, "--group", "shop")
-			canary := d.startProcess(d.db, mode, "--group", "shop", "--sink", "canary=discard")
+			canary := d.startProcess(d.db, mode, "--group", "shop", "--sink", "canary=discard", "--sink-unrelated-subscriber", "canary=mail")
 			d.publish(1)
 			v := d.observe(expectedTexts{all: []string{"Another program stands by in group shop", "with canary", "!forget"}})
 

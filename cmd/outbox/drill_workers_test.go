@@ -64,7 +64,7 @@ func TestOperatorsFindAWorker(t *testing.T) {
 	t.Parallel()
 	d := newDrill(t, pgtest.Database(t))
 	owner := d.startProcess(d.db, "--single", "--sink", "node="+d.mail.url)
-	d.startWorker(d.db, "--single")
+	d.startWorker(d.db, "--single", "--sink-former-name", "mail=node")
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)

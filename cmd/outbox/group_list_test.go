@@ -62,7 +62,7 @@ func TestSecondProgramIsAProblem(t *testing.T) {
 	startWorker(t, db, inUnnamedGroup, "--sink", "billing=discard")
 	startWorker(t, db, "--group", "search", "--sink", "discard")
 	says("well", "")
-	start(t, db, strings.NewReader(""), "run", inUnnamedGroup, "--sink", "shipping=discard")
+	start(t, db, strings.NewReader(""), "run", inUnnamedGroup, "--sink", "shipping=discard", "--sink-unrelated-subscriber", "shipping=billing")
 	says("warn", "differing")
 	if wrong := doctorFindings(t, outboxOn(t, db, "doctor", "-o", "json")); len(wrong) != 1 || !strings.Contains(wrong[0].Text, "give it a new group") {
 		t.Errorf("%+v", wrong)

@@ -63,27 +63,6 @@ func TestStatusOffersNoRenameAcrossGroups(t *testing.T) {
 	b.observe(expectedTexts{all: []string{"Group mail is down", "!rename"}})
 }
 
-func TestStatusAsksAboutARenameOnlyForOneNewSubscriber(t *testing.T) {
-	t.Parallel()
-	for name, tt := range map[string]struct {
-		next subscriptions
-		want string
-	}{
-		"renamed, with a new type":    {subscriptions{"books": {"Paid", "Refund"}, "mail": {"Paid"}}, "subscriber rename shop/ledger shop/books"},
-		"a new wildcard":              {subscriptions{"audit": {"*"}, "mail": {"Paid"}}, "!rename"},
-		"another one changes types":   {subscriptions{"mail": {"Paid", "Signup"}}, "!rename"},
-		"two new ones share the type": {subscriptions{"audit": {"Paid"}, "books": {"Paid"}, "mail": {"Paid"}}, "!rename"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			b := newEmptyOutbox(t, "shop")
-			b.start("shop", subscriptions{"ledger": {"Paid"}, "mail": {"Paid"}})()
-			b.start("shop", tt.next)
-			advises(t, b.db, "status", "shop/ledger is missing", tt.want)
-		})
-	}
-}
-
 func TestGroupMergeSaysWhatCountsAsHandled(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][2]string{{"shop", "store"}, {"", "store"}, {"shop", ""}} {

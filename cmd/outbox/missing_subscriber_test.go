@@ -11,7 +11,7 @@ func TestRetryAfterTheOnlySubscriberIsReplaced(t *testing.T) {
 	s.deploy("mail=Paid,Odd", "")
 	s.publish("Odd")
 	s.do("events pass 1 --yes")
-	s.deploy("other=Paid", "")
+	s.deploy("other=Paid --sink-unrelated-subscriber=other=mail", "")
 	s.do("dead retry 1 --yes", "retrying 1 event\n", "the subscriber of 1 event is missing")
 	s.deploy("other=Paid", "")
 	s.deploy("mail=Paid,Odd", "1")

@@ -86,7 +86,8 @@ var agedOperations = agedDrills{
 	},
 	"Events wait for a new version": func(t *testing.T, a *agedDrill) {
 		a.services.start()
-		canary := startWorker(t, a.db, "--group", "billing", "--sink", "canary=discard")
+		canary := startWorker(t, a.db, "--group", "billing", "--sink", "canary=discard",
+			"--sink-unrelated-subscriber", "canary=analytics", "--sink-unrelated-subscriber", "canary=ledger", "--sink-unrelated-subscriber", "canary=receipts")
 		eventually(t, a.db, 1, "SELECT count(*) FROM events.outbox_period")
 		canary.stop()
 		canary.ends(t)

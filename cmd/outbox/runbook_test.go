@@ -99,7 +99,7 @@ func TestDocumentedRunbook(t *testing.T) {
 		},
 		"Events wait for a new version": func(t *testing.T, w *walkthrough) {
 			worker := startWorker(t, w.db, "--group", "billing", "--sink", "analytics=discard")
-			canary := startWorker(t, w.db, "--group", "billing", "--sink", "canary=discard")
+			canary := startWorker(t, w.db, "--group", "billing", "--sink", "canary=discard", "--sink-unrelated-subscriber", "canary=analytics")
 			canary.stop()
 			canary.ends(t)
 			w.stop(worker)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -81,10 +80,9 @@ func TestSettingsPerSink(t *testing.T) {
 func TestSinksDeclareMoves(t *testing.T) {
 	t.Parallel()
 	for flags, want := range map[string]string{
-		"":                                "move_undeclared Refund, type_may_have_moved Order*, types_moved [Refund]",
-		"--sink-former-subscriber=b=a":    "types_moved [Order* Refund]",
-		"--sink-former-subscriber=b=g/a":  "types_moved [Order* Refund]",
-		"--sink-unrelated-subscriber=b=a": "",
+		"--sink-former-subscriber=b=a":                                               "types_moved [Order* Refund]",
+		"--sink-former-subscriber=b=g/a":                                             "types_moved [Order* Refund]",
+		"--sink-unrelated-subscriber=b=a":                                            "",
 		"--sink-former-subscriber=b=a:Order* --sink-unrelated-subscriber=b=a:Refund": "types_moved [Order*]",
 	} {
 		db := pgtest.Database(t)
@@ -101,17 +99,34 @@ func TestSinksDeclareMoves(t *testing.T) {
 		for line := range strings.Lines(run("--sink b=discard --sink-types a=Paid --sink-types b=Refund,Order* " + flags)) {
 			var entry struct {
 				Message, From string
-				EventType     string `json:"event_type"`
 				Types         []string
 			}
 			err := json.Unmarshal([]byte(line), &entry)
 			name, _, _ := strings.Cut(entry.Message, ":")
 			if err == nil && entry.From == "g/a" {
-				got = append(got, name+" "+cmp.Or(entry.EventType, fmt.Sprint(entry.Types)))
+				got = append(got, name+" "+fmt.Sprint(entry.Types))
 			}
 		}
 		if strings.Join(got, ", ") != want {
 			t.Errorf("%q: %q, want %s", flags, got, want)
+		}
+	}
+}
+
+// Each option that the refusal names lets the deploy start, and its rollback too.
+func TestSinksMustDeclareARename(t *testing.T) {
+	t.Parallel()
+	const old, next = "run --once --group g --sink ledger=discard", "run --group g --sink books=discard "
+	for _, flag := range []string{"--sink-former-name", "--sink-former-subscriber", "--sink-unrelated-subscriber"} {
+		d := newDrill(t, pgtest.Database(t))
+		for _, line := range []string{old, next + "--once", next + "--dry-run", next + "--once " + flag + " books=ledger", old} {
+			o := outboxOn(t, d.db, strings.Fields(line)...)
+			if line != old && !strings.Contains(line, flag) {
+				o.fails(t, cli.ExitFailure, flag+" 'books=ledger'")
+			} else if o.code != cli.ExitOK {
+				t.Fatalf("%s: %+v, want a success", line, o)
+			}
+			d.workersGone()
 		}
 	}
 }

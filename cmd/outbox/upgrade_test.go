@@ -190,7 +190,8 @@ func (r *rollout) replace(running deployedWorker, b build, flags string) deploye
 // same receiver.
 func renameAndMove(r *rollout, old build) {
 	before := "--group shop --since 1h" + r.sinkOf("z", "Paid,Fails,Dies") + r.sinkOf("y", "Other,Refunded")
-	after := "--group shop --sink-former-name a=z" + r.sinkOf("a", "Paid,Fails,Dies") + r.sinkOf("y", "Other") + r.sinkOf("x", "Refunded")
+	after := "--group shop --sink-former-name a=z --sink-former-subscriber x=y" +
+		r.sinkOf("a", "Paid,Fails,Dies") + r.sinkOf("y", "Other") + r.sinkOf("x", "Refunded")
 	r.fixed["Refunded"] = true
 	running := r.worker(old, before)
 	r.publish(101, "Fails")

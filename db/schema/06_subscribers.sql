@@ -1,13 +1,18 @@
 -- GROUPS AND SUBSCRIBERS
 
--- The groups. A group is the workers of one service. The unnamed group has a row only for `stamps`.
+-- The groups. A group is the workers of one service. The unnamed group has a row only for `stamps`
+-- and `versions`.
 CREATE TABLE events.outbox_group (
-    name    TEXT PRIMARY KEY,
-    number  SMALLINT NOT NULL,  -- added to the keys of its advisory locks; the unnamed group uses 0
+    name      TEXT PRIMARY KEY,
+    number    SMALLINT NOT NULL,  -- added to the keys of its advisory locks; 0 in the unnamed group
 
     -- If true, only this group may set published_at, because it writes the audit copy or calls the
     -- Go hook OnPublished in the same transaction.
-    stamps  BOOLEAN NOT NULL DEFAULT false
+    stamps    BOOLEAN NOT NULL DEFAULT false,
+
+    -- A digest of each set of subscriptions that the group has run, or NULL until the first change.
+    -- A deploy of one of them is a rollback, which needs no declaration.
+    versions  TEXT[]
 );
 
 CREATE UNIQUE INDEX outbox_group_number_idx

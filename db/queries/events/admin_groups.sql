@@ -36,14 +36,14 @@ WHERE g.name = sqlc.arg(name)::text;
 
 -- name: RenameGroup :exec
 -- Renames a group, in its own row and in those of its subscribers. The unnamed group has the number
--- 0, and needs a row only for `stamps`.
+-- 0, and needs a row only for `stamps` and `versions`.
 WITH former AS (
     DELETE FROM events.outbox_group g
     WHERE g.name = sqlc.arg(name)::text
-    RETURNING g.number, g.stamps
+    RETURNING g.number, g.stamps, g.versions
 ),
 renamed AS (
-    INSERT INTO events.outbox_group (name, number, stamps)
+    INSERT INTO events.outbox_group (name, number, stamps, versions)
     SELECT
         sqlc.arg(new_name)::text,
         CASE
@@ -51,9 +51,10 @@ renamed AS (
             WHEN max(f.number) > 0 THEN max(f.number)
             ELSE (SELECT COALESCE(max(g.number), 0) + 1 FROM events.outbox_group g)
         END,
-        bool_or(f.stamps) IS TRUE
+        bool_or(f.stamps) IS TRUE,
+        max(f.versions)
     FROM former f
-    HAVING sqlc.arg(new_name)::text <> '' OR bool_or(f.stamps)
+    HAVING sqlc.arg(new_name)::text <> '' OR bool_or(f.stamps OR f.versions IS NOT NULL)
 )
 UPDATE events.outbox_subscriber s
 SET group_name = sqlc.arg(new_name)::text

@@ -62,21 +62,6 @@ SELECT
 FROM events.outbox_subscriber s, events.outbox e
 WHERE e.id = sqlc.arg(id)::bigint;
 
--- name: Successors :many
--- Returns the missing subscribers that may run under another name. The transaction in which one
--- went missing has added exactly one subscriber to its group that names one of its types.
-SELECT a.name, min(b.name)::text AS new_name
-FROM events.outbox_subscriber a
-JOIN events.outbox_subscriber b ON b.group_name = a.group_name AND b.types && a.types
-WHERE b.missing_since IS NULL
-    AND a.missing_since = (
-        SELECT min(h.registered_at)
-        FROM events.outbox_subscription h
-        WHERE h.subscriber = b.name AND h.forgotten_at IS NULL AND h.types <> '{}'
-    )
-GROUP BY a.name
-HAVING count(*) = 1;
-
 -- name: PruneSubscriptions :exec
 -- Deletes the history that no remaining event depends on. Those are the rows of subscribers that
 -- were forgotten before the first event, and the rows before one at whose start all remaining

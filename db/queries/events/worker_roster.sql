@@ -18,8 +18,10 @@ FROM unnest(sqlc.arg(names)::text[]) AS name;
 
 -- name: RosterGroups :many
 -- Returns the groups that have a row. `number` is added to the keys of the group's advisory locks.
--- For `stamps`, see SetGroupStamps.
-SELECT g.name, g.number, g.stamps
+-- For `stamps`, see SaveGroup. Only the given group has its `versions`.
+SELECT
+    g.name, g.number, g.stamps,
+    (CASE WHEN g.name = sqlc.arg(group_name)::text THEN g.versions END)::text[] AS versions
 FROM events.outbox_group g
 ORDER BY g.name;
 
@@ -47,13 +49,15 @@ SELECT sqlc.arg(name)::text, COALESCE(max(g.number), 0) + 1
 FROM events.outbox_group g
 ON CONFLICT DO NOTHING;
 
--- name: SetGroupStamps :exec
+-- name: SaveGroup :exec
 -- Records whether a group runs a hook (the audit or OnPublished) when it sets published_at. If it
--- does, no other group may set that column. Only the unnamed group, number 0, can lack its row.
-INSERT INTO events.outbox_group (name, number, stamps)
-VALUES (sqlc.arg(name)::text, 0, sqlc.arg(stamps)::boolean)
+-- does, no other group may set that column. It also stores the group's versions, unless they are
+-- NULL. Only the unnamed group, number 0, can lack its row.
+INSERT INTO events.outbox_group AS g (name, number, stamps, versions)
+VALUES (sqlc.arg(name)::text, 0, sqlc.arg(stamps)::boolean, sqlc.arg(versions)::text[])
 ON CONFLICT (name) DO UPDATE
-SET stamps = EXCLUDED.stamps;
+SET stamps = EXCLUDED.stamps,
+    versions = COALESCE(EXCLUDED.versions, g.versions);
 
 -- name: RosterTime :one
 -- Returns the start time of the transaction.

@@ -73,7 +73,7 @@ func (e Editor) Convert(ctx context.Context, program []Subscriber, hooked bool) 
 	}
 
 	if hooked {
-		if err := e.Queries.SetGroupStamps(ctx, eventsdb.SetGroupStampsParams{Stamps: true}); err != nil {
+		if err := e.Queries.SaveGroup(ctx, eventsdb.SaveGroupParams{Stamps: true}); err != nil {
 			return err
 		}
 	}

@@ -75,7 +75,7 @@ func TestConvert(t *testing.T) {
 		},
 		{
 			name: "a row reader that the release omits keeps its failures", prepare: oneReader,
-			releases:    []string{"books=Paid"},
+			releases:    []string{"books=Paid<!ledger"},
 			undelivered: "books: 4; ledger (missing): 2=retry 3=dead 4", owed: owedToLedger, mirror: mirror,
 		},
 		{

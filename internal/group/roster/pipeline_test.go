@@ -90,7 +90,7 @@ func TestFailedPipelineKeepsItsSession(t *testing.T) {
 		if errtext.SQLState(err) != "22P02" {
 			t.Errorf("%v: got %v, want the server's error about the invalid JSON", documents, err)
 		}
-		groups, err := eventsdb.New(conn).RosterGroups(ctx)
+		groups, err := eventsdb.New(conn).RosterGroups(ctx, named)
 		if err != nil || len(groups) > 0 {
 			t.Errorf("%v: the session then reads %v and %v, want nothing after a rollback", documents, groups, err)
 		}

@@ -15,15 +15,23 @@ func (p *Program) plan(s state) (next state, w work, err error) {
 	if err := errors.Join(p.conflict(s), s.check()); err != nil {
 		return state{}, work{}, err
 	}
+	current := s.version()
 	w.renames = p.renames(s)
 	for _, r := range w.renames {
 		s = s.renamed(r)
 	}
 	ifNothingMoves := p.apply(s, nil)
-	w.crossings = p.crossings(s.changesTo(ifNothingMoves))
+	isRollback := slices.Contains(s.versions, ifNothingMoves.version())
+	w.crossings = p.crossings(s.changesTo(ifNothingMoves), isRollback)
+	if err := w.checkStated(p.Group); err != nil && !isRollback && !p.InTest {
+		return state{}, work{}, err
+	}
 	next = p.apply(s, w.moves()).withLinks(s, w.crossings)
 	w.changes = s.changesTo(next)
-	w.hookChanged = slices.Contains(s.hooked, p.Group) != p.Hooked
+	if current != "" && current != next.version() {
+		next.versions = periods.Union(s.versions, []string{current, next.version()})
+	}
+	w.groupChanged = slices.Contains(s.hooked, p.Group) != p.Hooked || len(next.versions) > len(s.versions)
 	w.converts = slices.ContainsFunc(s.all(), record.needsConversion)
 	return next, w, errors.Join(next.check(), w.check())
 }

@@ -1,14 +1,15 @@
 package roster
 
 import (
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/outbox/outbox/dispatch"
 	"github.com/outbox/outbox/internal/group/periods"
 	"github.com/outbox/outbox/internal/lib/groups"
+	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // crossing is a set of types that giver drops and taker gains in the same deploy. Unless they
@@ -23,11 +24,10 @@ type crossing struct {
 type verdict int
 
 const (
-	undecided  verdict = iota // They do not move. The log asks whether they should.
+	unstated   verdict = iota // They do not move, if the deploy is allowed: see [work.checkStated].
 	unrelated                 // They do not move, by a declaration or a link.
 	declared                  // They move, by a declaration.
-	remembered                // They move, by a link.
-	assumed                   // They move, because both sides name the type. The log warns.
+	remembered                // They move, by a link or because a rollback reverts a merge.
 )
 
 func (c crossing) isMove() bool { return c.verdict >= declared }
@@ -56,35 +56,24 @@ func (list moves) unmoved(name string, types periods.Set) periods.Set {
 }
 
 // crossings finds the types that one subscriber drops and another gains, and decides about them.
-// All declarations come first, because they limit what is assumed for other pairs.
-func (p *Program) crossings(all changes) (list []crossing) {
+func (p *Program) crossings(all changes, isRollback bool) (list []crossing) {
 	// An unchanged subscriber has no crossing, and the number of pairs grows quadratically.
 	all = all.where(func(c change) bool { return !slices.Equal(c.before.activeTypes, c.after.activeTypes) })
-	for _, addForPair := range []func([]crossing, change, change) []crossing{p.addStated, p.addUnstated} {
-		for _, giver := range all {
-			for _, taker := range all {
-				list = addForPair(list, giver, taker)
-			}
+	for _, giver := range all {
+		for _, taker := range all {
+			list = append(list, p.crossingsOfPair(giver, taker, isRollback)...)
 		}
 	}
 	return list
 }
 
-func crossingTypes(giver, taker change) periods.Set {
-	dropped := periods.NewSet(giver.before.activeTypes, giver.after.activeTypes)
-	return dropped.Within(taker.after.activeTypes...).Except(taker.before.activeTypes...)
-}
-
-// add appends a crossing, unless it has no types.
-func add(list []crossing, giver, taker change, types periods.Set, v verdict) []crossing {
-	if types.IsEmpty() {
-		return list
+// crossingsOfPair decides by the taker's declarations, or else by the giver's links.
+func (p *Program) crossingsOfPair(giver, taker change, isRollback bool) (list []crossing) {
+	add := func(types periods.Set, v verdict) {
+		if !types.IsEmpty() {
+			list = append(list, crossing{giver.after.name, taker.after.name, types, v})
+		}
 	}
-	return append(list, crossing{giver.after.name, taker.after.name, types, v})
-}
-
-// addStated adds the crossings that the taker declares, or else that the giver has a link for.
-func (p *Program) addStated(list []crossing, giver, taker change) []crossing {
 	var moving, staying []string
 	for _, d := range p.Declarations {
 		switch {
@@ -96,57 +85,56 @@ func (p *Program) addStated(list []crossing, giver, taker change) []crossing {
 			moving = append(moving, d.EventType)
 		}
 	}
-	types := crossingTypes(giver, taker)
-	list = add(list, giver, taker, types.Within(staying...), unrelated)
-	list = add(list, giver, taker, types.Within(moving...).Except(staying...), declared)
+	dropped := periods.NewSet(giver.before.activeTypes, giver.after.activeTypes)
+	types := dropped.Within(taker.after.activeTypes...).Except(taker.before.activeTypes...)
+	narrower := periods.Omit(moving, periods.Uncovered(moving, staying)) // These override a pattern.
+	add(types.Within(staying...).Except(narrower...), unrelated)
+	add(types.Within(moving...).Except(staying...), declared)
+	add(types.Within(narrower...), declared)
 
 	undeclared := types.Except(moving...).Except(staying...)
+	if isRollback && slices.Contains(giver.before.formerNames, taker.after.localName()) {
+		add(undeclared, remembered) // A merge has given the taker's progress to the giver.
+		return list
+	}
+	rest := undeclared
 	for _, l := range giver.before.links {
 		switch {
 		case !slices.Contains(taker.after.names(), l.Peer):
+			continue
 		case l.Moved:
-			list = add(list, giver, taker, undeclared.Intersect(l.Types), remembered)
+			add(undeclared.Intersect(l.Types), remembered)
 		default:
-			list = add(list, giver, taker, undeclared.Intersect(l.Types), unrelated)
+			add(undeclared.Intersect(l.Types), unrelated)
 		}
+		rest = rest.Without(l.Types)
 	}
+	add(rest, unstated)
 	return list
 }
 
-// addUnstated adds the crossings that [Program.addStated] has left. A move is assumed only if both
-// sides name the type without a wildcard, the giver stays, and the taker was not missing with that
-// type. A declared move of the type from the giver, or any declaration by the taker, rules it out.
-func (p *Program) addUnstated(list []crossing, giver, taker change) []crossing {
-	if giver.removes() && taker.activates() { // The log asks about a rename instead.
-		return list
-	}
-	isPair := func(c crossing) bool { return c.giver == giver.after.name && c.taker == taker.after.name }
-	types := crossingTypes(giver, taker)
-	for _, t := range giver.before.activeTypes {
-		bothName := !strings.Contains(t, "*") && slices.Contains(taker.after.activeTypes, t)
-		stated := slices.ContainsFunc(list, func(c crossing) bool { return isPair(c) && c.types.Has(t) })
-		if !bothName || stated || giver.removes() || periods.Matches(taker.before.types, t) {
-			continue
+// checkStated returns an error if only the author can know whether a type moves. A move says where
+// its giver's types go, and where its taker's come from, so their other crossings are no moves.
+func (w work) checkStated(group string) error {
+	for _, c := range w.crossings {
+		for _, m := range w.moves() {
+			if m.giver == c.giver || m.taker == c.taker {
+				c.types = c.types.Without(m.types)
+			}
 		}
-		movesElsewhere := slices.ContainsFunc(list, func(c crossing) bool {
-			return c.verdict == declared && c.types.Has(t) && (c.involves(giver.after.name) || c.involves(taker.after.name))
-		})
-		ruledOut := slices.ContainsFunc(p.Declarations, func(d dispatch.Declaration) bool {
-			return d.Unrelated && d.Taker == taker.after.localName() && d.EventType == t // even if it misspells the giver
-		})
-		v := assumed
-		if movesElsewhere || ruledOut {
-			v = unrelated
-		}
-		list = add(list, giver, taker, types.Within(t), v)
-	}
-	for _, c := range list {
-		if isPair(c) {
-			types = types.Except(c.types.Include...)
+		if c.verdict == unstated && !c.types.IsEmpty() {
+			giver, taker := groups.Local(group, c.giver), groups.Local(group, c.taker)
+			return fmt.Errorf(unstatedText, strings.Join(c.types.Include, ", "), giver, taker, words.Shell(taker+"="+giver))
 		}
 	}
-	return add(list, giver, taker, types, undecided)
+	return nil
 }
+
+const unstatedText = "this deploy takes %[1]q from %[2]q and gives it to %[3]q, so both could handle the same events; " +
+	"declare on %[3]q what you mean: WithFormerName(%[2]q) or --sink-former-name %[4]s for a rename, " +
+	"WithFormerSubscriber(%[2]q) or --sink-former-subscriber %[4]s if the type moves with its progress, " +
+	"WithUnrelatedSubscriber(%[2]q) or --sink-unrelated-subscriber %[4]s if the two do different work; " +
+	"another service needs a group of its own"
 
 // link remembers who has had some of its holder's types before a crossing or a rename. A rollback
 // declares nothing, so the link decides whether the types move back. A link lasts while its holder
@@ -163,9 +151,6 @@ type link struct {
 func (s state) withLinks(before state, crossings []crossing) state {
 	s.records = maps.Clone(s.records)
 	for _, c := range crossings {
-		if c.verdict == undecided {
-			continue
-		}
 		taker := s.records[c.taker]
 		taker.links = append(slices.Clone(taker.links), link{groups.Local(s.group, c.giver), c.types, c.isMove()})
 		for _, l := range before.records[c.giver].links {

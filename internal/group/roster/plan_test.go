@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -63,7 +64,8 @@ func deploy(s state, release string) (next state, lines []string, err error) {
 	p := programOf(unnamed, release)
 	next, w, err := p.plan(s)
 	if err != nil {
-		return s, []string{"error: " + err.Error()}, err
+		cause, _, _ := strings.Cut(err.Error(), ", so both could")
+		return s, []string{"error: " + cause}, err
 	}
 	say := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	for _, period := range p.wantedPeriods(s, w) {
@@ -75,11 +77,10 @@ func deploy(s state, release string) (next state, lines []string, err error) {
 	}
 	for _, c := range w.crossings {
 		say(map[verdict]string{
-			undecided:  "%s does not move from %s to %s; the log asks whether it should",
+			unstated:   "%s does not move from %s to %s, without a declaration",
 			unrelated:  "%s does not move from %s to %s",
 			declared:   "%s moves from %s to %s",
 			remembered: "%s moves from %s to %s, because the roster remembers a move between them",
-			assumed:    "%s moves from %s to %s; the log warns that this is undeclared",
 		}[c.verdict], describe(c.types), c.giver, c.taker)
 	}
 	for _, c := range w.changes {
@@ -148,8 +149,9 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// Whatever the releases, a plan keeps its invariants, a second plan finds nothing to do, and a type
-// that no release declares moves only between subscribers that have both named it.
+// Whatever the releases, a plan keeps its invariants, a second plan finds nothing to do, and every
+// earlier release can return. A release is refused only if a type crosses, and then starts once it
+// declares what the error asks for.
 func TestPlanOfAnyReleases(t *testing.T) {
 	subscription := rapid.StringMatching(`(A|AB|B|A\*|\*B|\*A\*|\*)(<!?[a-e])?`)
 	subscriber := rapid.Custom(func(t *rapid.T) string {
@@ -157,6 +159,7 @@ func TestPlanOfAnyReleases(t *testing.T) {
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		s := state{records: map[string]record{}}
+		var earlier []*Program
 		for range 6 {
 			drawn := rapid.MapOfN(rapid.StringMatching(`[a-e]`), subscriber, 1, 3).Draw(t, "release")
 			var release string
@@ -168,25 +171,73 @@ func TestPlanOfAnyReleases(t *testing.T) {
 				continue
 			}
 			before := fmt.Sprint(s)
-			next, w, err := p.plan(s)
-			if err != nil {
-				t.Fatal(err)
-			}
+			next, w := planWithAdvice(t, p, s)
 			if after := fmt.Sprint(s); after != before {
 				t.Fatalf("the given state has become %s, want %s: a plan has no side effects", after, before)
 			}
-			for _, m := range w.moves() {
-				if m.verdict == assumed && strings.Contains(describe(m.types), "*") {
-					t.Fatalf("%v moves through a wildcard", m)
-				}
+			if !slices.Contains(s.versions, next.version()) {
+				checkNoSilentCrossing(t, w)
 			}
 			s = next
 			_, again, err := p.plan(s)
 			if err != nil || !again.isEmpty() && len(again.renames) == 0 { // A rename can bring further former names.
 				t.Fatalf("a second plan has work: %+v, %v", again, err)
 			}
+			for _, old := range earlier {
+				if _, _, err := old.plan(s); err != nil {
+					t.Fatalf("the rollback to %+v fails: %v", old, err)
+				}
+			}
+			earlier = append(earlier, p)
 		}
 	})
+}
+
+var refusal = regexp.MustCompile(`^this deploy takes .* from "(.)" and gives it to "(.)"`)
+
+// planWithAdvice declares two subscribers unrelated whenever the plan asks about them.
+func planWithAdvice(t *rapid.T, p *Program, s state) (state, work) {
+	advised := map[string]bool{}
+	for {
+		next, w, err := p.plan(s)
+		if err == nil {
+			return next, w
+		}
+		asked := refusal.FindStringSubmatch(err.Error())
+		if asked == nil || advised[asked[1]+asked[2]] {
+			t.Fatalf("the plan fails, and its advice does not help: %v", err)
+		}
+		advised[asked[1]+asked[2]] = true
+		for _, eventType := range p.Subscribers[slices.Index(p.Names(), asked[2])].Types {
+			p.Declarations = append(p.Declarations, dispatch.Declaration{Giver: asked[1], Taker: asked[2], EventType: eventType, Unrelated: true})
+		}
+	}
+}
+
+// checkNoSilentCrossing checks single types, without the algebra of sets that the plan uses.
+func checkNoSilentCrossing(t *rapid.T, w work) {
+	for _, eventType := range []string{"A", "AB", "B", "AX", "XB", "XAX", "X"} {
+		has := func(r record) bool { return periods.Matches(r.activeTypes, eventType) }
+		for _, giver := range w.changes.where(func(c change) bool { return has(c.before) && !has(c.after) }) {
+			for _, taker := range w.changes.where(func(c change) bool { return !has(c.before) && has(c.after) }) {
+				explains := func(c crossing) bool {
+					from, to := c.giver == giver.after.name, c.taker == taker.after.name
+					return c.types.Has(eventType) && (from && to && c.verdict == unrelated || (from || to) && c.isMove())
+				}
+				if !slices.ContainsFunc(w.crossings, explains) {
+					t.Fatalf("%s goes from %s to %s, and nothing says why: %+v", eventType, giver.after.name, taker.after.name, w.crossings)
+				}
+			}
+		}
+	}
+}
+
+// A later release must recognise the versions that this one has stored.
+func TestVersionsAreStable(t *testing.T) {
+	next, _ := planOf(t, named, "a=P; a=P b=R*,é")
+	if want := []string{"4adf43bb81145bbe", "f828e558a20e2039"}; !slices.Equal(next.versions, want) {
+		t.Errorf("versions = %q, want %q", next.versions, want)
+	}
 }
 
 // Patterns with several wildcards multiply when they are intersected, unless covered ones go.

@@ -21,6 +21,8 @@ type Program struct {
 	Hooked       bool
 	Subscribers  []Subscriber
 	Declarations []dispatch.Declaration
+	// InTest lets a program start without declarations, because it replaces no running version.
+	InTest bool
 	// Received has one map per element of Subscribers. It states, by event type, whether the
 	// subscriber gets the events that an inbox received from other services. Nil means unknown.
 	Received []map[string]bool

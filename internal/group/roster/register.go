@@ -203,6 +203,6 @@ func (t *takeover) readAndPlan(ctx context.Context, q *eventsdb.Queries, number 
 		return w, fmt.Errorf("group %s %w", t.Group, ErrGroupGone)
 	}
 	t.next, w, err = t.plan(t.state)
-	t.askAboutPlan(t.next, w)
+	t.askAboutGroup(t.next, w)
 	return w, err
 }

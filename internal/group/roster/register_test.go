@@ -96,6 +96,35 @@ func TestRegister(t *testing.T) {
 			expect.Error(f.T, check(f, "books<ledger=Paid"), "docs/roles.md")
 			expect.Error(f.T, check(f, "books=Paid<ledger"), "docs/roles.md")
 		}},
+		{"an undeclared rename is refused at each step, and changes nothing", named, func(f *fixture) {
+			const refusal = `WithFormerName("ledger") or --sink-former-name 'books=ledger'`
+			old := f.deploy("ledger=Paid")
+			f.publish("Paid")
+			renamed := f.worker("books=Paid")
+			expect.Error(f.T, check(f, "books=Paid"), refusal)
+			expect.Error(f.T, renamed.StandBy(f.Context(), f.conn), refusal)
+			_, err := f.register(renamed)
+			expect.Error(f.T, err, refusal)
+			f.wantFenced(old, false, "the running version is undisturbed")
+			f.wantUndelivered("ledger: 1")
+			f.wantRows("SELECT subscriber FROM events.outbox_period", "")
+		}},
+		{"a rollback starts after its subscriber was forgotten, and its group renamed", unnamed, func(f *fixture) {
+			f.deploy("ledger=Paid")
+			f.deploy("ledger=Paid books=Paid")
+			f.deploy("books=Paid")
+			f.exec(`DELETE FROM events.outbox_subscriber WHERE name = 'ledger';
+				DELETE FROM events.outbox_group WHERE name = 'shop'`)
+			q := eventsdb.New(f.conn)
+			f.must(q.RenameGroup(f.Context(), eventsdb.RenameGroupParams{Name: unnamed, NewName: named}))
+			f.must(RenameRows(f.Context(), q, "books", "shop/books"))
+			f.group = named
+			f.must(check(f, "ledger=Paid"))
+			expect.Error(f.T, check(f, "ledger=Paid,Refund"), "this deploy takes")
+			f.group = "crm"
+			f.deploy("books=Paid")
+			expect.Error(f.T, check(f, "ledger=Paid"), "this deploy takes") // It never ran in this group.
+		}},
 		{"a group that was forgotten meanwhile registers nothing", named, func(f *fixture) {
 			f.exec("DELETE FROM events.outbox_group")
 			_, err := f.register(f.worker("ledger=Paid"))

@@ -48,7 +48,7 @@ func TestRename(t *testing.T) {
 			f.deploy("ledger=Paid")
 			f.publish("Paid Paid Paid Paid Refund")
 			f.process("ledger", 1, 5)
-			f.deploy("books=Paid,Refund")
+			f.deploy("books=Paid<!ledger,Refund")
 			f.process("books", 2)
 			f.fail("books", retry, 3)
 			f.exec("UPDATE events.outbox_subscriber SET paused_at = now() WHERE name = 'shop/books'")
@@ -58,8 +58,8 @@ func TestRename(t *testing.T) {
 		}},
 		{"a merge keeps the events that wait for the new name", named, func(f *fixture) {
 			f.deploy("ledger=Paid")
-			f.standBy("books=Paid,Refund")
-			f.wantLogs("subscriber_may_be_renamed", "subscriptions_recorded")
+			f.standBy("books=Paid<!ledger,Refund")
+			f.wantLogs("subscriptions_recorded")
 			f.publish("Paid Refund")
 			f.process("ledger", 1, 2)
 			f.deploy("books<ledger=Paid,Refund")

@@ -52,7 +52,7 @@ func (r *Registrar) readWantedPeriods(ctx context.Context, q *eventsdb.Queries) 
 	if err != nil {
 		return nil, err
 	}
-	r.askAboutPlan(next, w)
+	r.askAboutGroup(next, w)
 	return r.wantedPeriods(s, w), nil
 }
 

@@ -1,6 +1,8 @@
 package roster
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -10,11 +12,12 @@ import (
 
 // state is the roster as one group sees it.
 type state struct {
-	group   string
-	records map[string]record // the group's subscribers, by stored name
-	others  []record          // the subscribers of other groups
-	numbers map[string]int16  // the groups that have a row
-	hooked  []string          // the groups with a hook: see [Program.Hooked]
+	group    string
+	records  map[string]record // the group's subscribers, by stored name
+	others   []record          // the subscribers of other groups
+	numbers  map[string]int16  // the groups that have a row
+	hooked   []string          // the groups with a hook: see [Program.Hooked]
+	versions []string          // those that the group has run: see [state.version]
 }
 
 // record is what the roster knows about one subscriber.
@@ -81,6 +84,17 @@ func (s state) registration() (token int64) {
 		}
 	}
 	return token
+}
+
+// version returns a digest of the active subscribers' names and types, or "" if none is active.
+// Digests are stored, so the method must not change.
+func (s state) version() (digest string) {
+	for _, r := range s.all() {
+		if r.status == active {
+			digest = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%s%+q%+q", digest, r.localName(), r.activeTypes)))
+		}
+	}
+	return digest
 }
 
 // hasUnknownTypes reports whether r was registered without types, as by an adoption or a repair.

@@ -13,12 +13,13 @@ import (
 // readState reads the roster, and the periods of the given group.
 func readState(ctx context.Context, q *eventsdb.Queries, group string) (state, error) {
 	s := state{group: group, records: make(map[string]record), numbers: make(map[string]int16)}
-	groupRows, err := q.RosterGroups(ctx)
+	groupRows, err := q.RosterGroups(ctx, group)
 	if err != nil {
 		return s, fmt.Errorf("read the groups: %w", err)
 	}
 	for _, g := range groupRows {
 		s.numbers[g.Name] = g.Number
+		s.versions = append(s.versions, g.Versions...)
 		if g.Stamps {
 			s.hooked = append(s.hooked, g.Name)
 		}

@@ -192,10 +192,10 @@ func (t *takeover) save(ctx context.Context, w work) error {
 			return err
 		}
 	}
-	if !w.hookChanged { // saves rewriting the group's row with the same value
+	if !w.groupChanged { // saves rewriting the group's row with the same value
 		return nil
 	}
-	return t.Queries.SetGroupStamps(ctx, eventsdb.SetGroupStampsParams{Name: t.Group, Stamps: t.Hooked})
+	return t.Queries.SaveGroup(ctx, eventsdb.SaveGroupParams{Name: t.Group, Stamps: t.Hooked, Versions: t.next.versions})
 }
 
 func (t *takeover) saveChange(ctx context.Context, e Editor, c change) error {

@@ -1,12 +1,9 @@
 package roster
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/outbox/outbox/internal/group/periods"
-	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/words"
 )
 
 // noteWarning reports whether the warning with the given key is due, which it is only once.
@@ -18,25 +15,15 @@ func (r *Registrar) noteWarning(key string) (due bool) {
 	return due
 }
 
-// askAboutPlan logs what only the author of the version can know.
-func (r *Registrar) askAboutPlan(next state, w work) {
-	for _, c := range w.crossings {
-		due := r.noteWarning(fmt.Sprint(c))
-		if due && (c.verdict == assumed || c.verdict == undecided) {
-			r.askAboutMove(c, next.find(c.taker))
-		}
-	}
+// askAboutGroup warns about each new subscriber that has the name and a type of one in another
+// group.
+func (r *Registrar) askAboutGroup(next state, w work) {
 	for _, c := range w.changes.where(change.adds) {
 		sub := c.after
 		added := w.moves().unmoved(sub.name, periods.NewSet(sub.types, nil))
 		due := r.noteWarning("adds " + sub.name)
-		for _, other := range slices.Concat(next.all(), next.others) {
-			switch {
-			case !due, added.Within(other.types...).IsEmpty():
-			case other.group == r.Group && other.status == missing:
-				r.Log.Warn().Str("subscriber", sub.name).Str("from", other.name).
-					Msg("subscriber_may_be_renamed: is this a rename? Then declare exactly that name with WithFormerName or --sink-former-name, or events are handled twice")
-			case other.group != r.Group && other.localName() == sub.localName():
+		for _, other := range next.others {
+			if due && other.localName() == sub.localName() && !added.Within(other.types...).IsEmpty() {
 				r.Log.Warn().Str("subscriber", sub.name).Str("from", other.name).
 					Msg("group_may_be_renamed: is this the same service as that other group? Then stop both and run `outbox group rename`, or events are handled twice")
 			}
@@ -44,26 +31,10 @@ func (r *Registrar) askAboutPlan(next state, w work) {
 	}
 }
 
-// askAboutMove logs the declaration that each of the taker's subscriptions lacks.
-func (r *Registrar) askAboutMove(c crossing, taker record) {
-	text := "type_may_have_moved: did you mean a move? Then add the option or flag before this version takes over, or events are handled twice. If not, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
-	if c.verdict == assumed {
-		text = "move_undeclared: the type moves with its progress; confirm that with the option or flag. If it must not move, use WithUnrelatedSubscriber or --sink-unrelated-subscriber instead"
-	}
-	giver := groups.Local(r.Group, c.giver)
-	for _, t := range taker.types {
-		if !c.types.Within(t).IsEmpty() {
-			r.Log.Warn().Str("subscriber", c.taker).Str("from", c.giver).Str("event_type", t).
-				Str("option", fmt.Sprintf("outbox.WithFormerSubscriber(%q)", giver)).
-				Str("flag", "--sink-former-subscriber "+words.Shell(taker.localName()+"="+giver+":"+t)).Msg(text)
-		}
-	}
-}
-
 // warnAboutLeftovers logs one warning for each registered subscriber that this program appears to
 // have dropped or replaced.
 func (r *Registrar) warnAboutLeftovers(s state) {
-	for _, other := range slices.Concat(s.all(), s.others) {
+	for _, other := range s.registered() {
 		var text string
 		switch {
 		case other.isOwnPoller() && r.Hooked:

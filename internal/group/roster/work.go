@@ -7,11 +7,11 @@ import (
 
 // work is what a takeover has to do, in the order of the fields.
 type work struct {
-	converts    bool // see [Editor.Convert]
-	renames     []rename
-	crossings   []crossing // between the names that result from the renames
-	changes     changes
-	hookChanged bool
+	converts     bool // see [Editor.Convert]
+	renames      []rename
+	crossings    []crossing // between the names that result from the renames
+	changes      changes
+	groupChanged bool // its hook, or its list of versions
 }
 
 // handsOver reports whether progress passes from one name to another.
@@ -23,7 +23,7 @@ func (w work) resubscribes() bool {
 }
 
 func (w work) isEmpty() bool {
-	return !w.converts && !w.handsOver() && !w.hookChanged && !slices.ContainsFunc(w.changes, change.needsWork)
+	return !w.converts && !w.handsOver() && !w.groupChanged && !slices.ContainsFunc(w.changes, change.needsWork)
 }
 
 // change is one subscriber's part of a takeover. Both records can be equal.

@@ -4,7 +4,7 @@ package nodelay
 import "time"
 
 // Policy retries at once. As dispatch.Config.Retry, it also removes the delays of WithRetry, and
-// makes the dispatcher ignore rate limits.
+// makes the dispatcher ignore rate limits. A worker with it needs no declarations for a deploy.
 type Policy struct{}
 
 // Delay implements dispatch.RetryPolicy.

@@ -26,8 +26,6 @@ type facts struct {
 	Replayed []string
 	// IDs holds the lowest and the highest event id.
 	IDs eventsdb.EventIDRangeRow
-	// Successors lists the pairs of subscribers that look like an undeclared rename.
-	Successors []eventsdb.SuccessorsRow
 	// RowSecurity lists the tables in which row-level security may hide rows from this role or from
 	// a worker.
 	RowSecurity []eventsdb.RowSecurityRow
@@ -87,15 +85,6 @@ func (o *Overview) readProtection(ctx context.Context, q *eventsdb.Queries) (sch
 		return schema.Protection{}, err
 	}
 	return schema.ReadProtection(ctx, q)
-}
-
-// readSuccessors returns the pairs of subscribers that look like a rename that nobody has declared.
-func readSuccessors(ctx context.Context, q *eventsdb.Queries) ([]eventsdb.SuccessorsRow, error) {
-	access, err := q.SubscriptionsAccess(ctx)
-	if err != nil || !access.Readable {
-		return nil, err
-	}
-	return q.Successors(ctx)
 }
 
 // statusOf returns the status of the named subscriber, or nil if there is none.

@@ -160,7 +160,6 @@ func readOverview(ctx context.Context, q *eventsdb.Queries, f *facts) error {
 			}
 			return o.addAwaited(ctx, q)
 		},
-		batch.With(&f.Successors, readSuccessors, q),
 		func(ctx context.Context) (err error) {
 			o.Rates, err = readRates(ctx, q, o.At)
 			return err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/outbox/outbox/internal/lib/words"
 	"github.com/outbox/outbox/internal/operate/states"
-	"github.com/outbox/outbox/internal/pg/eventsdb"
 )
 
 // isStopping reports whether the worker is shutting down, and waits for its handlers. The report of
@@ -97,21 +96,4 @@ func (a Awaited) ForgetCommand(group string) string {
 		command += " --type " + words.Shell(eventType)
 	}
 	return command
-}
-
-// askAboutRename extends the problem of a missing subscriber, if another one has appeared in its
-// place. The usual advice, to start the old program, would then repeat events.
-func (f *facts) askAboutRename(p Problem) Problem {
-	i := slices.IndexFunc(f.Successors, func(pair eventsdb.SuccessorsRow) bool { return pair.Name == p.Subscriber })
-	if i < 0 {
-		return p
-	}
-	successor := f.Successors[i].NewName
-	p.Text += " Was it renamed to " + successor + "? The old name would then repeat the events that the new one has handled."
-	if len(p.Remedies) > 1 { // Otherwise its own program is standing by.
-		command := "outbox subscriber rename " + words.ShellArgument(p.Subscriber, successor)
-		p.Remedies[0] = thenCheck("Only if it was not renamed, start its program again")
-		p.Remedies = slices.Insert(p.Remedies, 1, Remedy{"If it was renamed, stop the workers and merge the two", command})
-	}
-	return p
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/outbox/outbox/internal/operate/states"
-	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
 )
 
@@ -128,9 +127,6 @@ func TestMissingSubscriber(t *testing.T) {
 	sinceEleven := func(o *outbox) {
 		o.Members[0].MissingSince = pgtype.Timestamptz{Time: noon.Add(-time.Hour), Valid: true}
 	}
-	replaced := func(name, by string) fact {
-		return func(o *outbox) { o.Successors = []eventsdb.SuccessorsRow{{Name: name, NewName: by}} }
-	}
 	examples{
 		"its events are kept": {
 			given{missing},
@@ -145,22 +141,6 @@ func TestMissingSubscriber(t *testing.T) {
 		},
 		"it is not forgotten while a standby may have it": {
 			given{missing, canary}, "differing missing", says{"may have it", "!forget"},
-		},
-		"a successor suggests a rename, after which the old program would repeat events": {
-			given{missing, replaced("shop/mail", "shop/post")},
-			"missing",
-			says{
-				"Was it renamed to shop/post?", "1. Only if it was not renamed",
-				"2. …`outbox subscriber rename shop/mail shop/post`", "3. …forget",
-			},
-		},
-		"another subscriber's successor suggests none": {
-			given{missing, replaced("shop/crm", "shop/post")}, "missing", says{"!rename"},
-		},
-		"it is not merged while a standby may have it": {
-			given{missing, canary, replaced("shop/mail", "shop/post")},
-			"differing missing",
-			says{"Was it renamed", "!subscriber rename"},
 		},
 	}.check(t)
 }

@@ -41,7 +41,7 @@ func (f *facts) stallProblems() (problems []Problem) {
 		case s.ownPoller:
 			problems = append(problems, f.ownPollerProblems(s)...)
 		case s.Missing:
-			problems = append(problems, f.askAboutRename(f.missingProblem(s)))
+			problems = append(problems, f.missingProblem(s))
 		case s.Started != nil:
 			text := "Its worker has searched " + percent(*s.Started) + " of the table for its events. " +
 				"Delivery begins after that."

@@ -94,7 +94,7 @@ func FindWorkers(ctx context.Context, db transaction.DB) (w Workers, err error) 
 // starts with the unnamed group.
 func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all Workers, err error) {
 	var rows []eventsdb.WorkerSessionsRow
-	var named []eventsdb.OutboxGroup
+	var named []eventsdb.KnownGroupsRow
 	var reports []presence.Report
 	err = batch.Do(ctx,
 		batch.Named("look for sessions", batch.With(&rows, q.WorkerSessions, eventsdb.WorkerSessionsParams{
@@ -119,7 +119,7 @@ func findWorkers(ctx context.Context, q *eventsdb.Queries) (groups []Group, all 
 	}
 
 	// The unnamed group comes last, and takes the sessions that belong to no named group.
-	var unnamed eventsdb.OutboxGroup
+	var unnamed eventsdb.KnownGroupsRow
 	if len(named) > 0 && named[0].Name == "" {
 		unnamed = named[0]
 		named = named[1:]

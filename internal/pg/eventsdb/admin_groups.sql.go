@@ -98,10 +98,10 @@ const RenameGroup = `-- name: RenameGroup :exec
 WITH former AS (
     DELETE FROM events.outbox_group g
     WHERE g.name = $2::text
-    RETURNING g.number, g.stamps
+    RETURNING g.number, g.stamps, g.versions
 ),
 renamed AS (
-    INSERT INTO events.outbox_group (name, number, stamps)
+    INSERT INTO events.outbox_group (name, number, stamps, versions)
     SELECT
         $1::text,
         CASE
@@ -109,9 +109,10 @@ renamed AS (
             WHEN max(f.number) > 0 THEN max(f.number)
             ELSE (SELECT COALESCE(max(g.number), 0) + 1 FROM events.outbox_group g)
         END,
-        bool_or(f.stamps) IS TRUE
+        bool_or(f.stamps) IS TRUE,
+        max(f.versions)
     FROM former f
-    HAVING $1::text <> '' OR bool_or(f.stamps)
+    HAVING $1::text <> '' OR bool_or(f.stamps OR f.versions IS NOT NULL)
 )
 UPDATE events.outbox_subscriber s
 SET group_name = $1::text
@@ -124,7 +125,7 @@ type RenameGroupParams struct {
 }
 
 // Renames a group, in its own row and in those of its subscribers. The unnamed group has the number
-// 0, and needs a row only for `stamps`.
+// 0, and needs a row only for `stamps` and `versions`.
 func (q *Queries) RenameGroup(ctx context.Context, arg RenameGroupParams) error {
 	_, err := q.db.Exec(ctx, RenameGroup, arg.NewName, arg.Name)
 	return err

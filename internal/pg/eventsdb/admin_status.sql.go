@@ -289,17 +289,23 @@ FROM events.outbox_group g
 ORDER BY g.name COLLATE "C"
 `
 
+type KnownGroupsRow struct {
+	Name   string
+	Number int16
+	Stamps bool
+}
+
 // Returns the groups that have a row. `number` is added to the keys of a group's advisory
 // locks. `stamps` is true if only this group may set published_at.
-func (q *Queries) KnownGroups(ctx context.Context) ([]OutboxGroup, error) {
+func (q *Queries) KnownGroups(ctx context.Context) ([]KnownGroupsRow, error) {
 	rows, err := q.db.Query(ctx, KnownGroups)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
-	items := []OutboxGroup{}
+	items := []KnownGroupsRow{}
 	for rows.Next() {
-		var i OutboxGroup
+		var i KnownGroupsRow
 		if err := rows.Scan(&i.Name, &i.Number, &i.Stamps); err != nil {
 			return nil, err
 		}

@@ -34,12 +34,6 @@ type Outbox struct {
 	NextRetryAt   pgtype.Timestamptz
 }
 
-type OutboxGroup struct {
-	Name   string
-	Number int16
-	Stamps bool
-}
-
 type OutboxMinute struct {
 	Minute pgtype.Timestamptz
 	Worker uuid.UUID

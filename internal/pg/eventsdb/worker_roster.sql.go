@@ -618,23 +618,37 @@ func (q *Queries) NextFailedRows(ctx context.Context, arg NextFailedRowsParams) 
 }
 
 const RosterGroups = `-- name: RosterGroups :many
-SELECT g.name, g.number, g.stamps
+SELECT
+    g.name, g.number, g.stamps,
+    (CASE WHEN g.name = $1::text THEN g.versions END)::text[] AS versions
 FROM events.outbox_group g
 ORDER BY g.name
 `
 
+type RosterGroupsRow struct {
+	Name     string
+	Number   int16
+	Stamps   bool
+	Versions []string
+}
+
 // Returns the groups that have a row. `number` is added to the keys of the group's advisory locks.
-// For `stamps`, see SetGroupStamps.
-func (q *Queries) RosterGroups(ctx context.Context) ([]OutboxGroup, error) {
-	rows, err := q.db.Query(ctx, RosterGroups)
+// For `stamps`, see SaveGroup. Only the given group has its `versions`.
+func (q *Queries) RosterGroups(ctx context.Context, groupName string) ([]RosterGroupsRow, error) {
+	rows, err := q.db.Query(ctx, RosterGroups, groupName)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
-	items := []OutboxGroup{}
+	items := []RosterGroupsRow{}
 	for rows.Next() {
-		var i OutboxGroup
-		if err := rows.Scan(&i.Name, &i.Number, &i.Stamps); err != nil {
+		var i RosterGroupsRow
+		if err := rows.Scan(
+			&i.Name,
+			&i.Number,
+			&i.Stamps,
+			&i.Versions,
+		); err != nil {
 			return nil, err
 		}
 		items = append(items, i)
@@ -722,6 +736,28 @@ func (q *Queries) RosterTime(ctx context.Context) (pgtype.Timestamptz, error) {
 	return column_1, err
 }
 
+const SaveGroup = `-- name: SaveGroup :exec
+INSERT INTO events.outbox_group AS g (name, number, stamps, versions)
+VALUES ($1::text, 0, $2::boolean, $3::text[])
+ON CONFLICT (name) DO UPDATE
+SET stamps = EXCLUDED.stamps,
+    versions = COALESCE(EXCLUDED.versions, g.versions)
+`
+
+type SaveGroupParams struct {
+	Name     string
+	Stamps   bool
+	Versions []string
+}
+
+// Records whether a group runs a hook (the audit or OnPublished) when it sets published_at. If it
+// does, no other group may set that column. It also stores the group's versions, unless they are
+// NULL. Only the unnamed group, number 0, can lack its row.
+func (q *Queries) SaveGroup(ctx context.Context, arg SaveGroupParams) error {
+	_, err := q.db.Exec(ctx, SaveGroup, arg.Name, arg.Stamps, arg.Versions)
+	return err
+}
+
 const SaveLineage = `-- name: SaveLineage :exec
 UPDATE events.outbox_subscriber s
 SET known_types = $1::text[],
@@ -782,25 +818,6 @@ func (q *Queries) SaveSubscriber(ctx context.Context, arg SaveSubscriberParams) 
 		arg.BeginBackfill,
 		arg.Name,
 	)
-	return err
-}
-
-const SetGroupStamps = `-- name: SetGroupStamps :exec
-INSERT INTO events.outbox_group (name, number, stamps)
-VALUES ($1::text, 0, $2::boolean)
-ON CONFLICT (name) DO UPDATE
-SET stamps = EXCLUDED.stamps
-`
-
-type SetGroupStampsParams struct {
-	Name   string
-	Stamps bool
-}
-
-// Records whether a group runs a hook (the audit or OnPublished) when it sets published_at. If it
-// does, no other group may set that column. Only the unnamed group, number 0, can lack its row.
-func (q *Queries) SetGroupStamps(ctx context.Context, arg SetGroupStampsParams) error {
-	_, err := q.db.Exec(ctx, SetGroupStamps, arg.Name, arg.Stamps)
 	return err
 }
 

@@ -18,8 +18,8 @@ func groupNumber(ctx context.Context, q *eventsdb.Queries, group string) (int16,
 	// AddGroup does nothing if another worker has just taken the name or the number, so repeat
 	// until the group appears.
 	for {
-		list, err := q.RosterGroups(ctx)
-		if i := slices.IndexFunc(list, func(g eventsdb.OutboxGroup) bool { return g.Name == group }); i >= 0 {
+		list, err := q.RosterGroups(ctx, group)
+		if i := slices.IndexFunc(list, func(g eventsdb.RosterGroupsRow) bool { return g.Name == group }); i >= 0 {
 			return list[i].Number, nil
 		}
 		if err == nil {

@@ -198,11 +198,7 @@ or outbox.WithFormerName in Go.
 If the workers have run with the new name already, the two names merge: an event that either has
 handled stays handled, and the old name's retries continue. The command then says how many events
 only one of them has handled, and asks first. Without a terminal, a merge needs --yes. Declaring the
-old name in the next version merges them too.
-
-If the undeclared rename has also moved a type to a new subscriber, first merge the two names with
-this command. Then rename that subscriber to NEW-NAME as well, and start the version with the move
-declared.`,
+old name in the next version merges them too.`,
 		Example: `  outbox subscriber rename billing/analytics billing/reports
   outbox subscriber rename mail/receipts mail/invoices`,
 	}, func(ctx context.Context, conn *pgx.Conn, name, newName string) error {

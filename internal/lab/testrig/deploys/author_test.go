@@ -8,17 +8,12 @@ import (
 	"github.com/outbox/outbox"
 )
 
-// author writes the intent of a release into its program, as docs/groups.md says. The author
-// declares that two subscribers are unrelated only if both name the type, and never in a rollback.
+// author writes the intent of a release into its program, as docs/groups.md says. The author never
+// declares two subscribers unrelated in a rollback.
 type author struct {
 	*model
 	terse bool
-	// lastUnrelated holds the crossings that the last release has declared unrelated.
-	lastUnrelated set[pair]
-	everUnrelated set[eventType]
-	// merged is true if an operator has merged subscribers since the last takeover, so that the
-	// working release no longer says which types they name.
-	merged bool
+	ran   []release // those that have taken over
 }
 
 type pair struct {
@@ -35,32 +30,60 @@ type declarations struct {
 // errSurprise ends a history without a fault.
 var errSurprise = errors.New("a program meets a release that its author has not expected")
 
-func (c crossing) pair() pair { return pair{c.t, c.giver.nextName, c.taker.nextName} }
+func (c crossing) pair() pair { return pair{c.t, c.giver.name, c.taker.nextName} }
 
-// declare returns what r must declare, if it takes over now.
-func (a *author) declare(r release) declarations {
+func (a *author) isRollback(r release) bool { return slices.ContainsFunc(a.ran, r.subscribesLike) }
+
+// needs returns what r must declare, if it takes over now.
+func (a *author) needs(r release) declarations {
 	d := declarations{unrelated: set[pair]{}}
 	for _, t := range eventTypes {
 		for _, c := range a.crossings(r, t) {
-			bothName := c.giver.nextName != "" && r[c.taker.nextName].names(t) && (a.merged || a.release[c.giver.name].names(t))
-			returns := c.taker.types[t] // It is missing, so its events have waited.
-			switch {
-			case c.reverts(r):
-			case c.isStated(r):
-				d.moves = d.moves || !bothName || returns || c.taker.leftover[t] || a.merged || a.everUnrelated[t]
-			case bothName && !returns && !a.lastUnrelated[pair{t, c.taker.name, c.giver.name}]:
-				d.unrelated[c.pair()] = true
+			isExplained := slices.ContainsFunc(a.handovers(r, t), func(move crossing) bool {
+				return move.giver == c.giver || move.taker == c.taker
+			})
+			d.moves = d.moves || c.isStated(r) && !c.reverts(r)
+			if !isExplained && !a.isRollback(r) {
+				d.addUnrelated(r, c)
 			}
 		}
 	}
-	d.moves = d.moves || len(d.unrelated) > 0
 	return d
+}
+
+// addUnrelated notes the option on one subscription, which applies to all types of its pattern
+// that do not move by a declaration.
+func (d declarations) addUnrelated(r release, c crossing) {
+	patterns := r[c.taker.nextName].patterns
+	pattern := string(c.t)
+	if !slices.Contains(patterns, pattern) {
+		pattern = patterns[slices.IndexFunc(patterns, func(p string) bool { return matches(p, c.t) })]
+	}
+	for _, t := range append([]eventType{eventType(pattern)}, eventTypes...) {
+		if matches(pattern, t) && !(crossing{t, c.giver, c.taker}).isStated(r) {
+			d.unrelated[pair{t, c.giver.name, c.taker.nextName}] = true
+		}
+	}
+}
+
+// mustDeclare reports whether r is certain to be refused without declarations, because it gives a
+// type only to subscribers that have never had it.
+func (a *author) mustDeclare(r release) bool {
+	return slices.ContainsFunc(eventTypes, func(t eventType) bool {
+		returns := func(c crossing) bool {
+			return slices.ContainsFunc(a.ran, func(old release) bool {
+				return slices.ContainsFunc(old.names(), func(name string) bool { return c.taker.isCalled(r, name) && old[name].wants(t) })
+			})
+		}
+		crossings := a.crossings(r, t)
+		return len(crossings) > 0 && !slices.ContainsFunc(crossings, returns)
+	})
 }
 
 // check returns errSurprise unless a program with d says what its author means, were it to take
 // over now. Replicas race for the lock, and a stalled one can return after further deploys.
 func (a *author) check(r release, d declarations) error {
-	needed := a.declare(r)
+	needed := a.needs(r)
 	isMissing := func(p pair) bool { return !d.unrelated[p] }
 	if needed.moves && !d.moves || slices.ContainsFunc(slices.Collect(maps.Keys(needed.unrelated)), isMissing) {
 		return errSurprise
@@ -71,21 +94,6 @@ func (a *author) check(r release, d declarations) error {
 		}
 	}
 	return nil
-}
-
-func (a *author) noteTakeover(r release, d declarations) {
-	if !r.subscribesLike(a.release) {
-		a.lastUnrelated = a.declare(r).unrelated
-	}
-	for p := range d.unrelated {
-		a.everUnrelated[p.t] = true
-	}
-	a.merged = false
-}
-
-func (a *author) noteMerge() {
-	a.merged = true
-	a.lastUnrelated = nil
 }
 
 // options returns the declarations of one subscription of r.

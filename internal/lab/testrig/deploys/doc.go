@@ -6,7 +6,9 @@
 // follows the same steps. It judges each booking, and the answers of inspect.Show and status.Look.
 //
 // A release in a history states what its author means, and the model judges by that alone: a
-// subscriber gets every event of its types, unless the author meant to hand them over.
+// subscriber gets every event of its types, unless the author meant to hand them over. A release
+// that lacks its declarations must be refused, and a rollback must start. If a new subscriber gets
+// an event from before its start, it must get the later ones of that aggregate too.
 //
 // Operators act between the deploys. The model has these rules for them:
 //

@@ -22,7 +22,7 @@ const (
 	pooled  setting = "pooled"
 	relayed setting = "relay" // another group subscribes to "*"
 	audited setting = "audit" // the group has Config.Audit
-	terse   setting = "terse" // the author declares no move that works without a declaration
+	terse   setting = "terse" // the author declares no move that only reverts an earlier one
 )
 
 func (h history) is(s setting) bool { return slices.Contains(h.settings, s) }

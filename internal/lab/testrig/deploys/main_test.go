@@ -43,6 +43,8 @@ type tally struct {
 	answers   atomic.Int64 // of inspect.Show
 	unknown   atomic.Int64 // among those answers
 	withdrawn atomic.Int64 // deliveries
+	refusals  atomic.Int64 // of releases without their declarations
+	rollbacks atomic.Int64
 }
 
 // newStage starts a private server, because the shared one allows too few connections.

@@ -91,7 +91,6 @@ func (p *player) rename(name, newName string) (err error) {
 		return refused(err)
 	}
 	err = p.judgeBookings(nil)
-	p.author.noteMerge()
 	p.model.rename(s, p.model.subscriber(newName))
 	return err
 }

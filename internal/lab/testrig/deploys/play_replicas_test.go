@@ -3,6 +3,7 @@ package deploys
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/outbox/outbox"
 )
@@ -29,8 +30,17 @@ func (p *player) start(rel release) error {
 	if err != nil {
 		return err
 	}
+	if p.author.mustDeclare(rel) {
+		err = p.startUndeclared(rel)
+		if err != nil {
+			return err
+		}
+	}
+	if p.author.isRollback(rel) && !rel.subscribesLike(p.model.release) {
+		p.tally.rollbacks.Add(1)
+	}
 	p.model.announce(rel)
-	r := &replica{number: len(p.replicas), release: rel, declarations: p.author.declare(rel), script: &p.script}
+	r := &replica{number: len(p.replicas), release: rel, declarations: p.author.needs(rel), script: &p.script}
 	r.declarations.moves = r.declarations.moves || !p.author.terse
 	err = r.start(p.db.URL, p.config)
 	if err != nil {
@@ -42,6 +52,24 @@ func (p *player) start(rel release) error {
 		return err
 	}
 	return p.join(r)
+}
+
+// startUndeclared checks that a release cannot start without its declarations. The model hears
+// nothing of that replica, so any effect of it is a fault.
+func (p *player) startUndeclared(rel release) error {
+	r := &replica{number: len(p.replicas), release: rel, script: &p.script}
+	err := r.start(p.db.URL, p.config)
+	if err != nil {
+		return err
+	}
+	err = r.awaitReady()
+	r.shutDown()
+	<-r.ended
+	if err == nil || !strings.Contains(err.Error(), "this deploy takes") {
+		return fmt.Errorf("%w: the start without declarations gives %v, want a refusal", errWorker, err)
+	}
+	p.tally.refusals.Add(1)
+	return nil
 }
 
 // join tells the model that r has become an owner or a standby.
@@ -79,7 +107,7 @@ func (p *player) followTakeover() error {
 	if err != nil {
 		return err
 	}
-	p.author.noteTakeover(next, replicas[owner].declarations)
+	p.author.ran = append(p.author.ran, next)
 	queued, err := p.queued()
 	if err != nil {
 		return err

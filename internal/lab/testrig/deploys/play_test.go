@@ -62,7 +62,7 @@ func (s *stage) play(t *testing.T, h history, shows int) error {
 		events:  map[int64]*event{},
 		judged:  set[int64]{},
 	}
-	p.author = author{model: p.model, terse: h.is(terse), everUnrelated: set[eventType]{}}
+	p.author = author{model: p.model, terse: h.is(terse)}
 	defer p.close()
 	if h.is(named) {
 		p.config.Group = "shop"

@@ -56,7 +56,7 @@ var stories = map[string]string{
 
 	"a pattern moves without a type that both had": `start ledger=Order* orders=OrderB;
 		start ledger=OrderA orders=Order*<ledger; stop old; publish OrderB x; settle;
-		start ledger=Order*; stop old; publish OrderB x`,
+		start ledger=Order*,OrderB; stop old; publish OrderB x`,
 
 	"a type is dropped during its catch-up": `start ledger=Refund; fail Refund x; settle;
 		start ledger=OrderA,Refund; publish OrderA x; stop old; start ledger=Refund; stop old; inspect`,
@@ -117,7 +117,7 @@ var stories = map[string]string{
 	"a rollback reverts two moves at once": `start a=*; start a=Order* b=Refund<a; stop old;
 		start a=Order* c=Refund<b; stop old; fail Refund x; publish Refund y; inspect; start a=*; stop old`,
 
-	"a canary forgets the declaration": `start a=Order*; start a=OrderA b=OrderB; publish OrderB x; settle; stop new;
+	"a canary means no move": `start a=Order*; start a=OrderA b=OrderB; publish OrderB x; settle; stop new;
 		start a=OrderA b=OrderB<a; publish OrderB x; settle; stop old; inspect`,
 
 	"a canary of all types would take a part of a pattern": `start a=Order*; start a=OrderA c=*<a; stop new;
@@ -143,6 +143,9 @@ var stories = map[string]string{
 
 	"a dropped type frees its aggregates": `start mail=OrderA,Refund; delay Refund x; publish OrderA x; settle;
 		stop all; start mail=OrderA; inspect`,
+
+	"a rollback reverts an addition and a later removal": `start a=Refund; start a=Refund b=Refund; stop old;
+		start b=Refund; stop old; publish Refund x; settle; start a=Refund; publish Refund x; settle; stop old`,
 
 	"a withdrawal outlasts a rollback": `start a=OrderA,Refund; stop all; start a=OrderA; publish Refund x; pass;
 		stop all; withdraw Refund; start b<a=OrderA,Refund; retry-all; replay b; inspect; restore`,
