@@ -116,7 +116,8 @@ func TestSinksDeclareMoves(t *testing.T) {
 // Each option that the refusal names lets the deploy start, and its rollback too.
 func TestSinksMustDeclareARename(t *testing.T) {
 	t.Parallel()
-	const old, next = "run --once --group g --sink ledger=discard", "run --group g --sink books=discard "
+	const old = "run --once --group g --sink ledger=discard"
+	const next = "run --group g --sink books=discard "
 	for _, flag := range []string{"--sink-former-name", "--sink-former-subscriber", "--sink-unrelated-subscriber"} {
 		d := newDrill(t, pgtest.Database(t))
 		for _, line := range []string{old, next + "--once", next + "--dry-run", next + "--once " + flag + " books=ledger", old} {

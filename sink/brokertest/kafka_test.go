@@ -179,9 +179,11 @@ func TestKafkaTimestamp(t *testing.T) {
 		inbox.await(t, len(events))
 		inbox.end()
 		for i, e := range events {
-			from, to := before, after
+			from := before
+			to := after
 			if topic == "occurred" {
-				from, to = e.OccurredAt, e.OccurredAt
+				from = e.OccurredAt
+				to = e.OccurredAt
 			}
 			if at := records[i].Timestamp; at.Before(from) || at.After(to) {
 				t.Errorf("%s: an event of %s has the timestamp %s, want %s to %s", topic, e.OccurredAt, at, from, to)

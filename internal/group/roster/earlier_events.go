@@ -118,14 +118,16 @@ func (t *takeover) reviewBacklog(ctx context.Context, e Editor, w work, r record
 // unpublished event instead.
 func (t *takeover) mendTails(name string, types periods.Set, newcomers []string) scans.Scan {
 	p := eventsdb.BrokenTailsParams{Subscriber: name, Newcomers: newcomers}
-	p.Included, p.Excluded = periods.Patterns(types.Include), periods.Patterns(types.Exclude)
+	p.Included = periods.Patterns(types.Include)
+	p.Excluded = periods.Patterns(types.Exclude)
 	return func(ctx context.Context, q *eventsdb.Queries, pageSize int64) (bool, error) {
 		if others := t.state.registered(); len(others) == 0 || slices.ContainsFunc(others, record.isOwnPoller) {
 			return false, nil
 		}
 		p.PageSize = pageSize
 		page, err := q.BrokenTails(ctx, p)
-		p.AfterID, p.UpTo = page.LastID, page.UpTo
+		p.AfterID = page.LastID
+		p.UpTo = page.UpTo
 		if err != nil || len(page.Skipped)+len(page.Owed) == 0 {
 			return page.Scanned == pageSize, err
 		}

@@ -123,7 +123,8 @@ func (w work) checkStated(group string) error {
 			}
 		}
 		if c.verdict == unstated && !c.types.IsEmpty() {
-			giver, taker := groups.Local(group, c.giver), groups.Local(group, c.taker)
+			giver := groups.Local(group, c.giver)
+			taker := groups.Local(group, c.taker)
 			return fmt.Errorf(unstatedText, strings.Join(c.types.Include, ", "), giver, taker, words.Shell(taker+"="+giver))
 		}
 	}

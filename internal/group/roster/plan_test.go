@@ -221,7 +221,8 @@ func checkNoSilentCrossing(t *rapid.T, w work) {
 		for _, giver := range w.changes.where(func(c change) bool { return has(c.before) && !has(c.after) }) {
 			for _, taker := range w.changes.where(func(c change) bool { return !has(c.before) && has(c.after) }) {
 				explains := func(c crossing) bool {
-					from, to := c.giver == giver.after.name, c.taker == taker.after.name
+					from := c.giver == giver.after.name
+					to := c.taker == taker.after.name
 					return c.types.Has(eventType) && (from && to && c.verdict == unrelated || (from || to) && c.isMove())
 				}
 				if !slices.ContainsFunc(w.crossings, explains) {

@@ -50,7 +50,8 @@ func TestHistories(t *testing.T) {
 	unknown := s.tally.unknown.Load()
 	t.Logf("%d histories, %d bookings, %d answers, of which %d unknown", played, s.tally.bookings.Load(), answers, unknown)
 	t.Logf("%d deliveries were withdrawn", s.tally.withdrawn.Load())
-	refusals, rollbacks := s.tally.refusals.Load(), s.tally.rollbacks.Load()
+	refusals := s.tally.refusals.Load()
+	rollbacks := s.tally.rollbacks.Load()
 	t.Logf("%d undeclared releases were refused, and %d rollbacks have started", refusals, rollbacks)
 	if played >= 100 && min(refusals, rollbacks) == 0 {
 		t.Errorf("%d histories had %d refusals and %d rollbacks, want some of each", played, refusals, rollbacks)
