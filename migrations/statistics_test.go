@@ -159,7 +159,7 @@ func TestColumnsWithStatisticsHoldOnlyNames(t *testing.T) {
 	t.Parallel()
 	names := strings.Fields(`aggregate_type aggregate_types event_type stopped_type types patterns awaited served name group_name
 		subscriber subscribers publishers source operator kept_by verb received former_names known_types moved_types moved_except
-		retry_schedule production_endpoint recordable written_by links state`)
+		retry_schedule production_endpoint recordable written_by links state versions`)
 	expected, err := schema.Expected()
 	if err != nil {
 		t.Fatal(err)
