@@ -206,6 +206,7 @@ func TestStrayProgramTakesNoEvents(t *testing.T) {
 		a := subscribe("a", "*")
 		b := subscribe("b", "*")
 		debug := subscribe("debug", "*")
+		debug.options = []outbox.SubscribeOption{outbox.WithUnrelatedSubscriber("a"), outbox.WithUnrelatedSubscriber("b")}
 		right := s.start(outbox.Config{}, a, b)
 		s.publish("A", 20, 1, 1)
 		s.expect(a, 20, 1)

@@ -69,6 +69,8 @@ type subscriber struct {
 	answer func(context.Context, *outbox.Event) error // nil accepts every event
 	calls  int                                        // the number of calls since answer was set
 	got    map[int][]int                              // by aggregate
+
+	options []outbox.SubscribeOption
 }
 
 func subscribe(name, types string) *subscriber {
@@ -142,7 +144,7 @@ func (s scene) start(cfg outbox.Config, subscribers ...*subscriber) worker {
 	s.must(err)
 	for _, u := range subscribers {
 		for _, t := range u.types {
-			s.must(w.Subscribe(string(t), u.name, outbox.Typed(u.handle)))
+			s.must(w.Subscribe(string(t), u.name, outbox.Typed(u.handle), u.options...))
 		}
 	}
 	ctx, interrupt := context.WithCancel(s.Context())
