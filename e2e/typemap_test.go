@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -138,25 +139,52 @@ func TestValuesSurviveAnyTypeMap(t *testing.T) {
 		"bool[]": []bool{true, false}, "int4[]": []int32{1}, "int8[]": []int64{1, 2}, "text[]": []string{"NULL", `{"`},
 		"uuid[]": []uuid.UUID{uuid.Max}, "timestamptz[]": []pgtype.Timestamptz{moment, forever, {}},
 	}
-	conn := db.At(db.URL + "&timezone=Asia/Kathmandu").Connect(t)
-	paths := map[string]eventsdb.DBTX{"alone": pgsession.Statements(conn), "in a batch": pgsession.LazySnapshot(conn)}
-	for name, change := range changes {
-		ofService := pgtype.NewMap()
-		change(ofService)
-		*conn.TypeMap() = *ofService
-		for path, statements := range paths {
-			for typeName, want := range values {
-				got := reflect.New(reflect.TypeOf(want))
-				err := statements.QueryRow(t.Context(), "SELECT $1::"+typeName, want).Scan(got.Interface())
-				if err != nil || !reflect.DeepEqual(got.Elem().Interface(), want) {
-					t.Fatalf("%s, %s: got the %s %v (%v), want %v", name, path, typeName, got.Elem(), err, want)
-				}
+	paths := []statementPath{{"described", described}, {"in a batch", pgsession.LazySnapshot}, {"unprepared", asAtStart}}
+	// A connection caches how it encodes a value, so each path gets a connection on which it is first.
+	for first := range paths {
+		conn := db.At(db.URL + "&timezone=Asia/Kathmandu").Connect(t)
+		for name, change := range changes {
+			ofService := pgtype.NewMap()
+			change(ofService)
+			*conn.TypeMap() = *ofService
+			for _, path := range slices.Concat(paths[first:], paths[:first]) {
+				path.echo(t, name, conn, values)
+			}
+			for _, typeName := range builtInTypes {
+				got, _ := conn.TypeMap().TypeForName(typeName)
+				want, _ := ofService.TypeForName(typeName)
+				expect.Equal(t, name+": the type "+typeName, got, want, "the service keeps its type map")
 			}
 		}
-		for _, typeName := range builtInTypes {
-			got, _ := conn.TypeMap().TypeForName(typeName)
-			want, _ := ofService.TypeForName(typeName)
-			expect.Equal(t, name+": the type "+typeName, got, want, "the service keeps its type map")
+	}
+}
+
+// statementPath is one of the ways in which Outbox's statements reach a connection.
+type statementPath struct {
+	name string
+	on   func(*pgx.Conn) eventsdb.DBTX
+}
+
+func described(conn *pgx.Conn) eventsdb.DBTX { return pgsession.Statements(conn) }
+
+// asAtStart runs each statement like the first runs of a start-up statement.
+func asAtStart(conn *pgx.Conn) eventsdb.DBTX {
+	return pgsession.QueryFunc(func(ctx context.Context, sql string, args []any) (pgx.Rows, error) {
+		return pgsession.Statements(conn).Query(ctx, sql, append([]any{pgx.QueryExecModeExec}, args...)...)
+	})
+}
+
+// echo sends values, by the names of their types, to the server and expects them back.
+func (p statementPath) echo(t *testing.T, change string, conn *pgx.Conn, values map[string]any) {
+	t.Helper()
+	for typeName, want := range values {
+		if p.name == "unprepared" && (typeName == "jsonb" || typeName == "uuid[]") {
+			continue // No start-up statement takes these.
+		}
+		got := reflect.New(reflect.TypeOf(want))
+		err := p.on(conn).QueryRow(t.Context(), "SELECT $1::"+typeName, want).Scan(got.Interface())
+		if err != nil || !reflect.DeepEqual(got.Elem().Interface(), want) {
+			t.Fatalf("%s, %s: got the %s %v (%v), want %v", change, p.name, typeName, got.Elem(), err, want)
 		}
 	}
 }

@@ -47,16 +47,22 @@ func Query(ctx context.Context, conn *pgx.Conn, frame *Frame, sql string, args [
 	return &rows{conn: conn, result: s.result}, s.result.Err
 }
 
-// Types returns the type map for Outbox's statements on conn, which has pgx's defaults. A service
-// may have given the connection's own map codecs that cannot handle our values, or our formats.
-func Types(conn *pgx.Conn) *pgtype.Map {
-	const key = "outbox/types" // A map remembers its plans, and is not safe for concurrent use.
-	types, found := conn.PgConn().CustomData()[key].(*pgtype.Map)
+// UseOurTypes gives conn's type map pgx's defaults until restore is called. A service may have
+// registered codecs that cannot handle our values, or our formats.
+//
+// The defaults take the place of conn's map, because pgx cannot be given another map for one
+// statement. They must be used nowhere else: the plans that they cache point to that place.
+func UseOurTypes(conn *pgx.Conn) (restore func()) {
+	const key = "outbox/types" // A map is not safe for concurrent use.
+	ours, found := conn.PgConn().CustomData()[key].(*pgtype.Map)
 	if !found {
-		types = pgtype.NewMap()
-		conn.PgConn().CustomData()[key] = types
+		ours = pgtype.NewMap()
+		conn.PgConn().CustomData()[key] = ours
 	}
-	return types
+	types := conn.TypeMap()
+	ofService := *types
+	*types = *ours
+	return func() { *types = ofService }
 }
 
 // encode returns args as text, for which pgx does not need their types from the server.
@@ -70,8 +76,10 @@ func encode(conn *pgx.Conn, args []any) ([][]byte, error) {
 			args[i] = uuid.UUIDs(ids).Strings()
 		}
 	}
+	restore := UseOurTypes(conn)
+	defer restore()
 	var builder pgx.ExtendedQueryBuilder
-	err := builder.Build(Types(conn), nil, args)
+	err := builder.Build(conn.TypeMap(), nil, args)
 	return builder.ParamValues, err
 }
 
@@ -144,7 +152,9 @@ func (r *rows) Next() bool {
 }
 
 func (r *rows) Scan(dest ...any) error {
-	return pgx.ScanRow(Types(r.conn), r.result.FieldDescriptions, r.result.Rows[r.read-1], dest...)
+	restore := UseOurTypes(r.conn)
+	defer restore()
+	return pgx.ScanRow(r.conn.TypeMap(), r.result.FieldDescriptions, r.result.Rows[r.read-1], dest...)
 }
 
 func (r *rows) CommandTag() pgconn.CommandTag { return r.result.CommandTag }

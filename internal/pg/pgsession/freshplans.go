@@ -67,17 +67,13 @@ func (f freshPlans) QueryRow(ctx context.Context, sql string, args ...any) pgx.R
 	return firstRow{rows, err}
 }
 
-// useOurTypes puts [batch.Types] in the place of the type map of q's connection, because pgx cannot
-// be given another map for one statement. Nobody else can use the connection during that statement.
+// useOurTypes is [batch.UseOurTypes] for q's connection, unless a service's wrapper hides that.
 func useOurTypes(q eventsdb.DBTX) (restore func()) {
 	conn := connOf(q)
 	if conn == nil {
 		return func() {}
 	}
-	types := conn.TypeMap()
-	ofService := *types
-	*types = *batch.Types(conn)
-	return func() { *types = ofService }
+	return batch.UseOurTypes(conn)
 }
 
 // queryWithOurTypes is q.Query, and keeps [useOurTypes] in effect until the rows are closed.
