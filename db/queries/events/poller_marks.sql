@@ -87,7 +87,8 @@ WHERE EXISTS (
 -- rule:pending
 WITH
 -- required: the subscribers of all groups. There are no rows, so that nothing is stamped, if a row
--- reader sets published_at (rule:mirror), or if stamping is reserved for another worker's hook.
+-- reader sets published_at (rule:mirror), if stamping is reserved for another worker's hook, or
+-- while a subscriber is being added (see AddSubscriber). The next review then finds the events.
 required AS MATERIALIZED (
     SELECT
         s.patterns,
@@ -104,6 +105,7 @@ required AS MATERIALIZED (
             WHERE g.stamps
                 AND (g.name <> sqlc.arg(group_name)::text OR NOT sqlc.arg(hooked)::boolean)
         )
+        AND (SELECT pg_try_advisory_xact_lock_shared(x'7374616d'::int, 0)) -- "stam"
 ),
 -- lagging: the patterns of the subscribers that lack a bit which another has. Subscribers with the
 -- same bits, such as those of a stopped group, share a row.

@@ -116,15 +116,18 @@ WHERE e.id = sqlc.arg(id)::bigint
 -- name: AddSubscriber :exec
 -- Inserts a subscriber as missing, so that it can be given bits before it starts reading.
 -- SaveSubscriber then activates it.
+--
+-- The lock waits for open stamps, and makes Stamp skip all events until this transaction ends.
+-- Otherwise a stamp could break a tail without BrokenTails noticing.
 INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, missing_since)
-VALUES (
+SELECT
     sqlc.arg(name)::text,
     sqlc.arg(group_name)::text,
     sqlc.arg(types)::text[],
     sqlc.arg(patterns)::text[],
     sqlc.arg(since)::timestamptz,
     now()
-);
+FROM (SELECT pg_advisory_xact_lock(x'7374616d'::int, 0)) stamps; -- "stam"
 
 -- name: BrokenTails :one
 -- Scans a page of the events that were unpublished at a new subscriber's start, and finds the

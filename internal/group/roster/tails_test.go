@@ -1,10 +1,13 @@
 package roster
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -138,6 +141,71 @@ func TestNewSubscriberGetsUnbrokenTails(t *testing.T) {
 				f.checkTail(b, own, func(e pastEvent) bool { return slices.Contains(strings.Fields(got), fmt.Sprint(e.id)) })
 			}
 		}})
+	}
+	playStories(t, stories)
+}
+
+// stampDuring lets the other group stamp during the transaction that adds a subscriber, after n of
+// its statements, and returns the name of the next one. A slow stamp, such as one with a hook,
+// commits only once the takeover has ended or waits for it.
+func (f *fixture) stampDuring(n int, slow bool) (next string) {
+	var stamper sync.WaitGroup
+	defer stamper.Wait()
+	var ended atomic.Bool
+	defer ended.Store(true)
+	f.wire.fails = func(statement string) bool {
+		if begin := slices.Index(f.wire.statements, "BEGIN"); begin < 0 || len(f.wire.statements)-1 != begin+n {
+			return false
+		}
+		next = statement
+		tx, err := f.db.Pool.Begin(f.Context())
+		f.must(err)
+		_, err = eventsdb.New(tx).Stamp(f.Context(), eventsdb.StampParams{ToID: 2, GroupName: "crm"})
+		f.must(err)
+		if !slow {
+			f.must(tx.Commit(f.Context()))
+			return false
+		}
+		stamper.Go(func() {
+			for blocks := false; !blocks && !ended.Load() && err == nil; {
+				err = tx.QueryRow(f.Context(), "SELECT pg_blocking_pids($1) <> '{}'", f.conn.PgConn().PID()).Scan(&blocks)
+			}
+			if err := errors.Join(err, tx.Commit(f.Context())); err != nil {
+				f.Error(err)
+			}
+		})
+		return false
+	}
+	f.deploy("ledger=Paid,Refund")
+	f.wire.fails = nil
+	return next
+}
+
+func TestNoStampBreaksATailDuringTheTakeover(t *testing.T) {
+	t.Parallel()
+	var stories []story
+	for name, prepare := range map[string]func(*fixture){
+		"the later event":   func(f *fixture) { f.fail("sync", retry, 1) },
+		"the earlier event": func(f *fixture) { f.stamp(2) },
+	} {
+		for _, slow := range []bool{false, true} {
+			stories = append(stories, story{fmt.Sprintf("%s, slow=%t", name, slow), named, func(f *fixture) {
+				var next string
+				for n := 1; next != "commit"; n++ {
+					f.empty()
+					f.deployIn("crm", "sync=Paid,Refund")
+					f.publish("Paid Refund")
+					f.group = "crm"
+					f.process("sync", 1, 2)
+					prepare(f)
+					f.group = named
+					next = f.stampDuring(n, slow)
+					if strings.HasSuffix(f.query(undelivered), "ledger: 1") {
+						f.Errorf("after a stamp just before %s, the subscriber gets event 1 without event 2", next)
+					}
+				}
+			}})
+		}
 	}
 	playStories(t, stories)
 }

@@ -376,6 +376,7 @@ required AS MATERIALIZED (
             WHERE g.stamps
                 AND (g.name <> $2::text OR NOT $3::boolean)
         )
+        AND (SELECT pg_try_advisory_xact_lock_shared(x'7374616d'::int, 0)) -- "stam"
 ),
 lagging AS MATERIALIZED (
     SELECT p.bits, array_agg(p.pattern) AS patterns
@@ -467,7 +468,8 @@ type StampRow struct {
 // Index: outbox_unpublished_idx.
 // rule:pending
 // required: the subscribers of all groups. There are no rows, so that nothing is stamped, if a row
-// reader sets published_at (rule:mirror), or if stamping is reserved for another worker's hook.
+// reader sets published_at (rule:mirror), if stamping is reserved for another worker's hook, or
+// while a subscriber is being added (see AddSubscriber). The next review then finds the events.
 // lagging: the patterns of the subscribers that lack a bit which another has. Subscribers with the
 // same bits, such as those of a stopped group, share a row.
 // stamped: the finished events. The first two branches of the CASE reject unfinished ones.

@@ -27,14 +27,14 @@ func (q *Queries) AddGroup(ctx context.Context, name string) error {
 
 const AddSubscriber = `-- name: AddSubscriber :exec
 INSERT INTO events.outbox_subscriber (name, group_name, types, patterns, since, missing_since)
-VALUES (
+SELECT
     $1::text,
     $2::text,
     $3::text[],
     $4::text[],
     $5::timestamptz,
     now()
-)
+FROM (SELECT pg_advisory_xact_lock(x'7374616d'::int, 0)) stamps
 `
 
 type AddSubscriberParams struct {
@@ -47,6 +47,9 @@ type AddSubscriberParams struct {
 
 // Inserts a subscriber as missing, so that it can be given bits before it starts reading.
 // SaveSubscriber then activates it.
+//
+// The lock waits for open stamps, and makes Stamp skip all events until this transaction ends.
+// Otherwise a stamp could break a tail without BrokenTails noticing.
 func (q *Queries) AddSubscriber(ctx context.Context, arg AddSubscriberParams) error {
 	_, err := q.db.Exec(ctx, AddSubscriber,
 		arg.Name,
@@ -179,6 +182,7 @@ func (q *Queries) BeginWithPeriod(ctx context.Context, arg BeginWithPeriodParams
 }
 
 const BrokenTails = `-- name: BrokenTails :one
+
 WITH
 reader AS MATERIALIZED (
     SELECT
@@ -325,6 +329,7 @@ type BrokenTailsRow struct {
 	Owed    []int64
 }
 
+// "stam"
 // Scans a page of the events that were unpublished at a new subscriber's start, and finds the
 // aggregates of which it would get an event, but skip a later one. Only the types count that match
 // `included` but not `excluded`. For the next page, pass last_id as after_id, and up_to as it is.
