@@ -12,7 +12,6 @@ import (
 	"github.com/outbox/outbox/admin"
 	"github.com/outbox/outbox/internal/group/roster"
 	"github.com/outbox/outbox/internal/lib/groups"
-	"github.com/outbox/outbox/internal/lib/nodelay"
 	"github.com/outbox/outbox/internal/lib/timeout"
 	"github.com/outbox/outbox/internal/pg/eventsdb"
 	"github.com/outbox/outbox/internal/pg/pgnames"
@@ -85,7 +84,7 @@ func (w *Worker) checkAtStart(ctx context.Context, db *database, ifReset preflig
 		Hooked:       w.cfg.onPublished() != nil,
 		Subscribers:  roster.Subscribers(w.cfg.Group, w.dispatcher.Subscribers(), w.dispatcher.Types(), w.dispatcher.FormerNames()),
 		Declarations: w.dispatcher.Declarations(),
-		InTest:       w.cfg.Retry == nodelay.Policy{},
+		InTest:       w.cfg.poller().InTest,
 	}
 	needs := preflight.Needs{
 		Audit:   w.cfg.Audit,

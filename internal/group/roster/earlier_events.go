@@ -79,7 +79,7 @@ func (e Editor) skipHandled(ctx context.Context, name string) error {
 	}))
 }
 
-// reviewBacklog counts a new subscriber's old events or, with [Program.BeginNow], skips them.
+// reviewBacklog skips the old events that a new subscriber must not get, and logs how many remain.
 func (t *takeover) reviewBacklog(ctx context.Context, e Editor, w work, r record) error {
 	var ids []int64 // the old events of the last page
 	types := w.moves().unmoved(r.name, periods.NewSet(r.types, nil))
