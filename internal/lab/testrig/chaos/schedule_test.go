@@ -201,7 +201,11 @@ func (s *schedule) rollback(p *program) episode {
 
 // stray lets a program take over that has none of the group's subscribers.
 func (s *schedule) stray(p *program) episode {
-	return detour(*p, program{Group: p.Group, Subscriptions: []subscription{{Name: "debug", Kind: plain, Types: "*"}}}, pick(s, archive, rest(disturbanceTime)))
+	debug := subscription{Name: "debug", Kind: plain, Types: "*"}
+	for _, other := range p.Subscriptions {
+		debug.Unrelated = append(debug.Unrelated, other.Name)
+	}
+	return detour(*p, program{Group: p.Group, Subscriptions: []subscription{debug}}, pick(s, archive, rest(disturbanceTime)))
 }
 
 func (s *schedule) String() string {

@@ -69,6 +69,8 @@ type subscription struct {
 	Name  string
 	Kind  handlerKind
 	Types string // one letter for each event type, or "*"
+	// Unrelated names the subscribers whose types this one takes without their progress.
+	Unrelated []string
 	// These describe the receiver.
 	Takes      time.Duration
 	Flaky      bool // fails some events at first, and refuses a few
@@ -121,8 +123,12 @@ func work(encoded string) error {
 		if err != nil {
 			return err
 		}
+		var options []outbox.SubscribeOption
+		for _, name := range s.Unrelated {
+			options = append(options, outbox.WithUnrelatedSubscriber(name))
+		}
 		for _, t := range s.Types {
-			if err := w.Subscribe(string(t), s.Name, h); err != nil {
+			if err := w.Subscribe(string(t), s.Name, h, options...); err != nil {
 				return err
 			}
 		}
