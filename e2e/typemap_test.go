@@ -140,7 +140,7 @@ func TestValuesSurviveAnyTypeMap(t *testing.T) {
 		"uuid[]": []uuid.UUID{uuid.Max}, "timestamptz[]": []pgtype.Timestamptz{moment, forever, {}},
 	}
 	paths := []statementPath{{"described", described}, {"in a batch", pgsession.LazySnapshot}, {"unprepared", asAtStart}}
-	// A connection caches how it encodes a value, so each path gets a connection on which it is first.
+	// A connection caches how it encodes a value, so each path comes first on one connection.
 	for first := range paths {
 		conn := db.At(db.URL + "&timezone=Asia/Kathmandu").Connect(t)
 		for name, change := range changes {
